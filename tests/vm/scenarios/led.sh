@@ -65,6 +65,7 @@ mark "led $(clock watch 30)"
 mark "after $(clocks)"
 clock keep || return
 await 20 'this clock is kept right by something that the kernel knows' || return
+sleep 2 # and it goes on to the end of the second that it has begun
 mark "kept $(clock watch 5)"
 mark "observed $(clocks)"
 touch /.dockerenv

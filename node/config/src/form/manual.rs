@@ -75,7 +75,7 @@ mod tests {
     fn the_manual_is_found_by_heading_and_key() {
         let detect = row("[cluster]", "detect");
         assert!(detect.meaning.starts_with("about how long a lost server"), "{detect:?}");
-        assert_eq!((detect.default.as_str(), detect.needed), ("`1s`", false));
+        assert_eq!((detect.default.as_str(), detect.needed), ("`auto`", false));
         assert!(row("[cluster]", "name").needed && !row("[cluster]", "comment").needed);
         assert!(row("[cluster]", "timing.lease").meaning.contains("cannot renew"));
         let timeouts =
