@@ -13,6 +13,7 @@ mod fault_mirror_apart;
 mod fault_mirror_bad_input;
 mod fault_mirror_verbs;
 mod fault_monitors;
+mod fault_paf;
 mod fault_paused;
 mod fault_pictures;
 mod fault_recover;

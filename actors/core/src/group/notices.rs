@@ -141,7 +141,7 @@ impl State {
     }
 
     /// What an agent is told besides the roles that there are: what is done, and to whom. A promotion may take the role
-    /// over `from` another server, where it was given up for that.
+    /// over `from` the server that has given it up; where that one gets it back, it has all the data still.
     #[must_use]
     pub fn told_of_change(
         &self,
@@ -167,7 +167,7 @@ impl State {
         let mut plan: BTreeSet<(Operation, &ServerName)> =
             all.iter().filter(belongs).map(|one| (one.operation, &one.server)).collect();
         let moves = !is_over && promotes;
-        if let Some(from) = from.filter(|from| moves && **from != change.server && up.contains(*from)) {
+        if let Some(from) = from.filter(|from| moves && up.contains(*from)) {
             plan.insert((Operation::Demote, from));
             promoted.insert(from);
         }
@@ -279,8 +279,10 @@ pub struct Heard {
     before: BTreeSet<RoleChange>,
     /// Whose promotion it has heard of: it follows that one.
     follows: Option<ServerName>,
-    /// Who was demoted, since when nobody has been promoted.
+    /// Who had the role and was demoted, since when nobody has been promoted.
     demoted: Option<ServerName>,
+    /// Whose promotion has come to nothing since.
+    refused: BTreeSet<ServerName>,
 }
 
 impl Heard {
@@ -313,10 +315,14 @@ impl Heard {
                 (self.follows, self.demoted) = (Some(change.server.clone()), None);
             }
             Notice::After(change) if change.operation != Operation::Start => {
-                self.follows.take_if(|follows| *follows == change.server);
-                if change.operation == Operation::Demote {
-                    self.demoted = Some(change.server.clone());
+                // A promotion that has failed is followed by a demotion too, which hands nothing over.
+                let had_role = self.follows.take_if(|follows| *follows == change.server);
+                if had_role.is_some() && change.operation == Operation::Demote {
+                    (self.demoted, self.refused) = (had_role, BTreeSet::new());
                 }
+            }
+            Notice::Over(change) if change.operation == Operation::Promote => {
+                self.refused.insert(change.server.clone());
             }
             Notice::After(_) | Notice::Over(_) => {}
         }
@@ -324,10 +330,11 @@ impl Heard {
         self.before.remove(change)
     }
 
-    /// From whom the next promotion takes the role over.
+    /// From whom a promotion on this server takes the role over. An agent may refuse that when it lacks some of the other's
+    /// data. Where its turn comes again, the other one could not take the role back, and counts as lost.
     #[must_use]
-    pub fn demoted(&self) -> Option<&ServerName> {
-        self.demoted.as_ref()
+    pub fn hands_over(&self, to: &ServerName) -> Option<&ServerName> {
+        self.demoted.as_ref().filter(|_| !self.refused.contains(to))
     }
 
     /// What is noted of it; nothing when there is nothing to wait for.

@@ -239,29 +239,51 @@ fn listed(told: &BTreeMap<String, String>, name: &str) -> String {
 #[test]
 fn a_role_that_moves_is_told_as_one_change_of_both_servers() {
     let mut story = story();
-    report(&mut story, "web", "main", "kiki", ResourceState::OfflinePending);
     let mut heard = Heard::default();
+    report(&mut story, "web", "main", "kiki", ResourceState::Online);
+    assert_eq!(hears(&mut heard, &story, "lala"), ["after promote kiki 1"]);
+    report(&mut story, "web", "main", "kiki", ResourceState::OfflinePending);
     assert_eq!(hears(&mut heard, &story, "lala"), ["before demote kiki 1"]);
     report(&mut story, "web", "main", "kiki", ResourceState::Offline);
     assert_eq!(hears(&mut heard, &story, "lala"), ["after demote kiki 1"]);
-    assert_eq!(heard.demoted(), Some(&"kiki".into()));
+    assert_eq!(heard.hands_over(&"lala".into()), Some(&"kiki".into()));
 
     let promotion =
         |server: &str| RoleChange { operation: Operation::Promote, server: server.into(), epoch: Epoch(2) };
-    let told = story.0.told_of_change("db", &promotion("lala"), false, heard.demoted());
+    let told = story.0.told_of_change("db", &promotion("lala"), false, heard.hands_over(&"lala".into()));
     let lists = ["demote_uname", "promote_uname", "master_uname", "slave_uname", "stop_uname"];
     assert_eq!(lists.map(|name| listed(&told, name)), ["kiki", "lala", "kiki", "lala momo", " "]);
-    let again = story.0.told_of_change("db", &promotion("kiki"), false, heard.demoted());
-    assert_eq!(lists.map(|name| listed(&again, name)), [" ", "kiki", " ", "kiki lala momo", " "]);
+    let again = story.0.told_of_change("db", &promotion("kiki"), false, heard.hands_over(&"kiki".into()));
+    assert_eq!(lists.map(|name| listed(&again, name)), ["kiki", "kiki", "kiki", "lala momo", " "]);
 
     // Whoever is lost hands nothing over, and one that starts is not waited for.
     report(&mut story, "db#1", "db", "kiki", ResourceState::Offline);
     report(&mut story, "db#3", "db", "momo", ResourceState::OnlinePending);
-    let lost = story.0.told_of_change("db", &promotion("lala"), false, heard.demoted());
+    let lost = story.0.told_of_change("db", &promotion("lala"), false, heard.hands_over(&"lala".into()));
     assert_eq!(lists.map(|name| listed(&lost, name)), [" ", "lala", " ", "lala", " "]);
     assert_eq!((listed(&lost, "active_uname"), listed(&lost, "start_uname")), ("lala".into(), " ".into()));
     heard.heard(&Notice::After(promotion("lala")));
-    assert_eq!(heard.demoted(), None);
+    assert_eq!(heard.hands_over(&"lala".into()), None);
+}
+
+#[test]
+fn a_promotion_that_was_refused_hands_nothing_over_and_is_not_refused_for_ever() {
+    let change = |operation, server: &str| RoleChange { operation, server: server.into(), epoch: Epoch(1) };
+    let refuses = |heard: &mut Heard, server| {
+        heard.heard(&Notice::Over(change(Operation::Promote, server)));
+        heard.heard(&Notice::After(change(Operation::Demote, server)));
+    };
+    let from = |heard: &Heard| {
+        SERVERS.map(|to| heard.hands_over(&to.into()).map_or("-", ServerName::as_str)).join(" ")
+    };
+    let mut heard = Heard::default();
+    refuses(&mut heard, "momo");
+    assert_eq!(from(&heard), "- - -", "nobody has had the role");
+    heard.heard(&Notice::After(change(Operation::Promote, "kiki")));
+    heard.heard(&Notice::After(change(Operation::Demote, "kiki")));
+    assert_eq!(from(&heard), "kiki kiki kiki");
+    refuses(&mut heard, "lala");
+    assert_eq!(from(&heard), "kiki - kiki");
 }
 
 #[test]

@@ -38,7 +38,9 @@ pub async fn run(context: &Arc<Context>, order: &ResourceOrder) -> Infallible {
         };
         let taken = match &notice {
             Notice::Over(_) => Ok(()),
-            Notice::Before(change) => notify(context, order, &state, change, false, heard.demoted()).await,
+            Notice::Before(change) => {
+                notify(context, order, &state, change, false, heard.hands_over(&change.server)).await
+            }
             Notice::After(change) if change.operation == Operation::Promote => tokio::select! {
                 taken = notify(context, order, &state, change, true, None) => taken,
                 // This one may be the next, and must not be made to follow when it is.

@@ -105,11 +105,20 @@ impl Instances {
         }
         let hears = self.programs(order, Call::Notify)?;
         let Some(notify) = &hears.check else { return Ok(false) };
-        // Whatever it says of this: how it does then is what counts.
-        let (_, why) = self.change(&notify.command, notify.timeout, &hears.environment).await?;
-        let recovered = matches!(state().await?.0, OcfCode::Ok | OcfCode::Promoted);
-        tracing::info!(resource = %order.resource, recovered, why, "its agent has heard of its recovery");
-        Ok(recovered)
+        let mends = async || -> Result<bool, AgentError> {
+            // Whatever it says of this: how it does then is what counts.
+            let (_, why) = self.change(&notify.command, notify.timeout, &hears.environment).await?;
+            let recovered = matches!(state().await?.0, OcfCode::Ok | OcfCode::Promoted);
+            tracing::info!(resource = %order.resource, recovered, why, "its agent has heard of its recovery");
+            Ok(recovered)
+        };
+        let recovered = mends().await?;
+        if recovered || !order.kind.has_only_programs() {
+            return Ok(recovered);
+        }
+        // A process that has outlived the crash keeps a new database from starting.
+        self.end(&hears.environment).await?;
+        mends().await
     }
 }
 
