@@ -2,10 +2,10 @@
 //! a client outside, where the time goes, what idling and writing cost.
 //!
 //! `cargo bench -p tasuki-tests --bench failover`. `TASUKI_ROUNDS` says how often each fault happens
-//! (10 by default), `TASUKI_BUSY_SECONDS` how long each tight setting is watched for false alarms (60),
+//! (10 by default), `TASUKI_BUSY_SECONDS` how long each setting is watched for false alarms (60),
 //! `TASUKI_FAULTS` which faults happen, by parts of their names, `TASUKI_PARTS` which of
-//! formation, costs, monitors, default and tight are wanted, and whether `sizes` is: clusters of as many servers as
-//! `TASUKI_SIZES` says (3,8,16).
+//! formation, costs, monitors, default and tight are wanted, and whether `joins` and `sizes` are: clusters of as many
+//! servers as `TASUKI_SIZES` says (3,8,16).
 
 use std::{
     collections::BTreeMap,
@@ -13,14 +13,15 @@ use std::{
     fs::OpenOptions,
     io::{self, Write as _},
     process::Command,
+    thread::available_parallelism,
     time::Duration,
 };
 
 use tasuki_tests::{
     hosts::{
-        Cluster, Make, SERVERS,
+        Cluster, Make, NAMES, SERVERS, beside,
         budget::{self, PARTS},
-        cost::{self, Busy},
+        cost::{self, Alarms, Busy},
         fault::Fault,
         sizes::{self, Idle, Size},
         watched::Watched,
@@ -29,8 +30,6 @@ use tasuki_tests::{
     numbers::{Times, ms},
 };
 
-/// What a cluster gets that says nothing else.
-const DEFAULT: Duration = Duration::from_secs(1);
 /// How long nothing happens.
 const IDLE: Duration = Duration::from_secs(30);
 /// How often monitors look.
@@ -64,9 +63,14 @@ fn run() -> io::Result<()> {
             "costs" => costs()?,
             "monitors" => monitors()?,
             "sizes" => by_size(rounds)?,
-            "default" => faults(DEFAULT, rounds)?,
+            "joins" => joins(rounds)?,
+            "default" => by_default(rounds, busy)?,
             "tight" => match tightest(busy)? {
-                Some(tightest) => faults(tightest, rounds)?,
+                Some(tightest) => {
+                    faults(&tightest, rounds)?;
+                    drop(tightest);
+                    keepalived(Duration::from_millis(100), rounds)?;
+                }
                 None => println!("\nNo tight setting is free of false alarms on this machine."),
             },
             other => return Err(io::Error::other(format!("TASUKI_PARTS: there is no part {other:?}"))),
@@ -92,7 +96,7 @@ fn number(variable: &str, default: u64) -> u64 {
 fn formation(rounds: u64) -> io::Result<()> {
     let mut all = Vec::new();
     for _ in 0..rounds {
-        all.push(Cluster::start(Make::with_detect(DEFAULT)?)?.formation().all);
+        all.push(Cluster::start(Make::automatic()?)?.formation().all);
     }
     println!("\n### Three servers formed from nothing, ms\n\n| min | median | max |\n|---|---|---|");
     println!("| {} |", Times::new(all));
@@ -100,10 +104,11 @@ fn formation(rounds: u64) -> io::Result<()> {
 }
 
 fn costs() -> io::Result<()> {
-    let cluster = Cluster::start(Make::with_detect(DEFAULT)?)?;
+    let cluster = Cluster::start(Make::automatic()?)?;
+    let detect = cluster.await_least_detect()?;
     let idle = cost::idle(&cluster, IDLE)?;
     let (_, leader) = cluster.active_and_leader()?;
-    println!("\n### Idle for {IDLE:?}\n");
+    println!("\n### Idle for {IDLE:?}, detect = {detect:?}\n");
     println!(
         "| server | node, % of a core | node, MiB resident | guard, % of a core | guard, MiB resident |"
     );
@@ -133,22 +138,25 @@ fn costs() -> io::Result<()> {
 }
 
 fn monitors() -> io::Result<()> {
-    println!("\n### Monitors that ask a web server on their own machine every {INTERVAL:?}, for {IDLE:?}\n");
+    println!("\n### Monitors that ask a web server on their own machine every {INTERVAL:?}\n");
     println!(
-        "| monitors | all of Tasuki there, % of a core | looked | late, ms: min, median, max |\n|---|---|---|---|"
+        "| monitors | all of Tasuki there, % of a core, five times | looked | late, ms: min, median, max |\n|---|---|---|---|"
     );
-    for count in [0, 100, 1000] {
-        let cluster = Cluster::prepare(Make::with_detect(DEFAULT)?)?;
+    for count in [0, 1000] {
+        let cluster = Cluster::prepare(Make::automatic()?)?;
         let watched = Watched::on(&cluster, 1)?;
         let mut config = OpenOptions::new().append(true).open(cluster.lab().folder().join("cluster.toml"))?;
         config.write_all(watched.monitors(count, INTERVAL, 1).as_bytes())?;
         let cluster = cluster.form()?;
         cluster.await_whole()?;
+        cluster.await_least_detect()?;
         settled(&cluster, 1)?;
         watched.forget();
-        let used = cost::processor(&cluster, 1, IDLE)?;
+        let used =
+            (0..5).map(|_| cost::processor(&cluster, 1, INTERVAL * 2).map(|used| format!("{used:.2}")));
+        let used = used.collect::<io::Result<Vec<_>>>()?.join(", ");
         let (looked, late) = watched.late(INTERVAL);
-        println!("| {count} | {used:.2} | {looked} | {late} |");
+        println!("| {count} | {used} | {looked} | {late} |");
     }
     Ok(())
 }
@@ -156,20 +164,24 @@ fn monitors() -> io::Result<()> {
 /// What a cluster costs by its size.
 fn by_size(rounds: u64) -> io::Result<()> {
     let wanted = env::var("TASUKI_SIZES").unwrap_or_else(|_| "3,8,16".to_owned());
-    println!("\n### By size, detect = {DEFAULT:?}, {rounds} losses of a server that runs the service\n");
+    println!("\n### By size, {rounds} losses of a server that runs the service\n");
     println!(
-        "| servers | joined after, s | longest gap meanwhile, ms | idle leader: % of a core, MiB, packets a second \
-         | any other, likewise | outage, ms: min, median, max |\n|---|---|---|---|---|---|"
+        "| servers | detect | joined after, s | longest gap meanwhile, ms | idle leader: % of a core, MiB, packets a second \
+         | any other, likewise | bare beats, % of a core | outage, ms: min, median, max |\n|---|---|---|---|---|---|---|---|"
     );
     for size in wanted.split(',') {
         let servers =
             size.parse().map_err(|_| io::Error::other(format!("TASUKI_SIZES: {size:?} is no number")))?;
-        let Size { joined, gap, leader, other, lost, .. } = sizes::measure(servers, DEFAULT, rounds)?;
+        let Size { detect, joined, gap, leader, other, bare, lost } = sizes::measure(servers, rounds)?;
         let cell =
-            |Idle { usage, packets }| format!("{:.1}, {}, {packets}", usage.cpu, usage.resident / 1024);
+            |Idle { usage, packets }| format!("{:.2}, {}, {packets}", usage.cpu, usage.resident / 1024);
         let lost = lost.to_string().replace(" |", ",");
         let (joined, gap) = (joined.as_secs_f64(), ms(gap));
-        println!("| {servers} | {joined:.1} | {gap} | {} | {} | {lost} |", cell(leader), cell(other));
+        println!(
+            "| {servers} | {detect:?} | {joined:.1} | {gap} | {} | {} | {bare:.2} | {lost} |",
+            cell(leader),
+            cell(other)
+        );
     }
     Ok(())
 }
@@ -187,8 +199,42 @@ fn settled(cluster: &Cluster, server: usize) -> io::Result<()> {
     }
 }
 
-fn faults(detect: Duration, rounds: u64) -> io::Result<()> {
-    let cluster = Cluster::start(Make::with_detect(detect)?)?;
+/// As many servers as there can be join under a service that runs; a false alarm is an error.
+fn joins(rounds: u64) -> io::Result<()> {
+    println!("\n### {} servers join one after another, ms, {rounds} rounds\n", NAMES.len());
+    println!("| busy cores | min | median | max |\n|---|---|---|---|");
+    for cores in [0, available_parallelism()?.get()] {
+        let _busy = Busy::start(cores)?;
+        let all = (0..rounds).map(|_| sizes::form(NAMES.len()).map(|(_, joined, _)| joined));
+        println!("| {cores} | {} |", Times::new(all.collect::<io::Result<_>>()?));
+    }
+    Ok(())
+}
+
+/// A cluster that says nothing of `detect`, once it has found its value.
+fn by_default(rounds: u64, busy: Duration) -> io::Result<()> {
+    let cluster = Cluster::start(Make::automatic()?)?;
+    cluster.await_least_detect()?;
+    faults(&cluster, rounds)?;
+    head_of_alarms(busy);
+    is_calm_when_busy(&cluster, busy)?;
+    drop(cluster);
+    keepalived(Duration::from_secs(1), rounds)
+}
+
+fn keepalived(advert: Duration, rounds: u64) -> io::Result<()> {
+    println!("\n### Power lost under keepalived, advert_int = {advert:?}, ms, {rounds} rounds\n");
+    if !beside::has_keepalived() {
+        println!("skipped, because keepalived is not installed");
+        return Ok(());
+    }
+    let all = (0..rounds).map(|_| beside::keepalived(advert)).collect::<io::Result<_>>()?;
+    println!("| min | median | max |\n|---|---|---|\n| {} |", Times::new(all));
+    Ok(())
+}
+
+fn faults(cluster: &Cluster, rounds: u64) -> io::Result<()> {
+    let detect = cluster.detect()?;
     let events = cluster.calls().events((0..SERVERS.len()).map(|server| cluster.data(server)));
     let mut split: BTreeMap<Fault, Vec<[f64; PARTS.len()]>> = BTreeMap::new();
     let mut begun = Vec::new();
@@ -245,32 +291,30 @@ fn faults(detect: Duration, rounds: u64) -> io::Result<()> {
     Ok(())
 }
 
-/// The tightest setting that raises no false alarm while both cores are busy.
-fn tightest(span: Duration) -> io::Result<Option<Duration>> {
-    let cores = std::thread::available_parallelism()?.get();
-    println!("\n### False alarms while all {cores} cores are busy for {span:?}\n");
+/// A cluster with the tightest setting that raises no false alarm while all cores are busy.
+fn tightest(span: Duration) -> io::Result<Option<Cluster>> {
+    head_of_alarms(span);
+    for detect in TIGHT.map(Duration::from_millis) {
+        let cluster = Cluster::start(Make::with_detect(detect)?)?;
+        if is_calm_when_busy(&cluster, span)? {
+            return Ok(Some(cluster));
+        }
+    }
+    Ok(None)
+}
+
+fn head_of_alarms(span: Duration) {
+    println!("\n### False alarms while all cores are busy for {span:?}, and the registry is backed up\n");
     println!(
         "| detect | failovers | servers called gone | leases lost | elections | paths lost | longest gap, ms |"
     );
     println!("|---|---|---|---|---|---|---|");
-    for detect in TIGHT.map(Duration::from_millis) {
-        let cluster = Cluster::start(Make::with_detect(detect)?)?;
-        let alarms = {
-            let _busy = Busy::start(cores)?;
-            cost::false_alarms(&cluster, span)?
-        };
-        println!(
-            "| {detect:?} | {} | {} | {} | {} | {} | {} |",
-            alarms.failovers,
-            alarms.judged,
-            alarms.leases,
-            alarms.elections,
-            alarms.paths,
-            ms(alarms.longest)
-        );
-        if alarms.none() {
-            return Ok(Some(detect));
-        }
-    }
-    Ok(None)
+}
+
+fn is_calm_when_busy(cluster: &Cluster, span: Duration) -> io::Result<bool> {
+    let (detect, _busy) = (cluster.detect()?, Busy::start(available_parallelism()?.get())?);
+    let alarms = cost::false_alarms(cluster, span)?;
+    let Alarms { failovers, judged, leases, elections, paths, longest } = alarms;
+    println!("| {detect:?} | {failovers} | {judged} | {leases} | {elections} | {paths} | {} |", ms(longest));
+    Ok(alarms.none())
 }

@@ -2,11 +2,13 @@
 //! group with a floating address and a service on it. The harness is what init is on a real
 //! machine: it starts guards, and nothing else.
 
+pub mod beside;
 pub mod budget;
 pub mod calls;
 mod config;
 pub mod cost;
 pub mod fault;
+mod make;
 pub mod mirrored;
 pub mod parted;
 pub mod pgbench;
@@ -28,8 +30,10 @@ use std::{
     time::{Duration, Instant},
 };
 
+use tasuki_core::membership::knob::LEAST;
 use tasuki_proto::v1 as wire;
 
+pub use self::make::{Groups, Make, Version, program, programs};
 pub(crate) use self::whole::missing;
 use self::{
     calls::Calls,
@@ -50,98 +54,6 @@ pub const GROUP: &str = "demo";
 pub const LIMIT: Duration = Duration::from_secs(180);
 /// Between two looks at something that is waited for.
 const LOOK: Duration = Duration::from_millis(5);
-
-/// What a cluster is made with.
-#[derive(Clone, Debug)]
-pub struct Make {
-    /// The knob.
-    pub detect: Duration,
-    /// Its program.
-    pub program: PathBuf,
-    /// How many servers: at most as many as there are [`NAMES`].
-    pub servers: usize,
-    /// Which groups there are.
-    pub groups: Groups,
-    /// More of the section `[cluster]`: one key a line.
-    pub cluster: String,
-    /// More of every group's section: one key a line.
-    pub group: String,
-    /// Another service than the demonstration one: its command line, to which the floating address is
-    /// added.
-    pub service: Option<String>,
-    /// The nice value that guards are started with.
-    pub nice: i32,
-    /// The level of the registry at which members are held back until [`Cluster::run_as`].
-    pub hold: Option<u32>,
-}
-
-/// What a member is started with.
-#[derive(Clone, Debug)]
-pub struct Version {
-    /// Its program.
-    pub program: PathBuf,
-    /// The level of the registry at which it is held back.
-    pub hold: Option<u32>,
-}
-
-impl Version {
-    /// What members are started with at first.
-    #[must_use]
-    pub fn of(make: &Make) -> Self {
-        Self { program: make.program.clone(), hold: make.hold }
-    }
-
-    /// What the program finds in its environment.
-    pub(crate) fn environment(&self) -> impl Iterator<Item = (&'static str, String)> {
-        self.hold.map(|level| ("TASUKI_HOLD_LEVEL", level.to_string())).into_iter()
-    }
-}
-
-/// The groups of a cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Groups {
-    /// [`GROUP`], at home on the first server.
-    One,
-    /// One a server, named by [`Cluster::group_of`], which goes home by itself when it can.
-    OnEveryServer,
-}
-
-impl Make {
-    /// With the program that was built with this test or benchmark.
-    ///
-    /// # Errors
-    /// When it was not built.
-    pub fn with_detect(detect: Duration) -> io::Result<Self> {
-        let (servers, groups) = (SERVERS.len(), Groups::One);
-        let (cluster, group) = (String::new(), String::new());
-        let (program, service, nice, hold) = (program()?, None, 0, None);
-        Ok(Self { detect, program, servers, groups, cluster, group, service, nice, hold })
-    }
-}
-
-/// The program beside the running test or benchmark, or the one that `TASUKI_PROGRAM` names.
-///
-/// # Errors
-/// When it was not built.
-pub fn program() -> io::Result<PathBuf> {
-    if let Some(given) = std::env::var_os("TASUKI_PROGRAM") {
-        return Ok(given.into());
-    }
-    // target/debug/deps/NAME-HASH or target/debug/NAME
-    let exe = std::env::current_exe()?;
-    let found = exe.ancestors().skip(1).take(2).map(|folder| folder.join("tasuki")).find(|it| it.is_file());
-    found.ok_or_else(|| io::Error::other("the program is not built; run `cargo build -p tasuki` first"))
-}
-
-/// The same with what `tasuki guard` turns into, where that lies beside it: what is installed on a server.
-///
-/// # Errors
-/// When it was not built.
-pub fn programs() -> io::Result<Vec<PathBuf>> {
-    let program = program()?;
-    let guard = program.with_file_name("tasuki-guard");
-    Ok([program, guard].into_iter().filter(|file| file.is_file()).collect())
-}
 
 /// How long the parts of a cluster's making took.
 #[derive(Clone, Copy, Debug)]
@@ -507,6 +419,28 @@ impl Cluster {
         await_true("all servers with a quorum to spare", || Ok((0..self.size()).all(are)))
     }
 
+    /// What `detect` is now.
+    ///
+    /// # Errors
+    /// When the first server does not answer.
+    pub fn detect(&self) -> io::Result<Duration> {
+        self.calls.detect(&self.data(0))
+    }
+
+    /// Waits until a cluster that sets `detect` itself has come down to the least, and goes by that alone; at most
+    /// [`LIMIT`]. Says what it is then.
+    ///
+    /// # Errors
+    /// When the first server does not answer.
+    pub fn await_least_detect(&self) -> io::Result<Duration> {
+        let began = Instant::now();
+        while self.make.automatic && self.detect()? > LEAST && began.elapsed() < LIMIT {
+            std::thread::sleep(self.make.detect);
+        }
+        std::thread::sleep(self.make.detect * 2); // for so long the times of before count too
+        self.detect()
+    }
+
     /// Moves the group, and waits until it is there.
     ///
     /// # Errors
@@ -514,7 +448,7 @@ impl Cluster {
     pub fn move_to(&self, server: usize) -> io::Result<()> {
         let (active, _) = await_some("an active server", || Ok(self.active_and_leader().ok()))?;
         if active != server {
-            self.calls.move_group(&self.data(server), GROUP, SERVERS[server])?;
+            self.calls.move_group(&self.data(server), GROUP, NAMES[server])?;
             await_true("the group on the other server", || {
                 Ok(self.active_and_leader().is_ok_and(|(active, _)| active == server))
             })?;

@@ -62,6 +62,18 @@ impl Calls {
         })
     }
 
+    /// What `detect` is now.
+    ///
+    /// # Errors
+    /// When the node does not answer.
+    pub fn detect(&self, data: &Path) -> io::Result<Duration> {
+        let all = self.call(async {
+            ClusterClient::new(channel(data).await?).times(wire::ClusterTimesRequest {}).await
+        })?;
+        let detect = all.times.iter().find(|time| time.name == "detect");
+        detect.map(|time| Duration::from_millis(time.ms)).ok_or_else(|| io::Error::other("no `detect`"))
+    }
+
     /// A one-time token for one server.
     ///
     /// # Errors

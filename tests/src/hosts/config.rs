@@ -28,7 +28,7 @@ impl Cluster {
         format!(
             r#"[cluster]
 name = "hosts"
-detect = "{detect}ms"
+detect = "{detect}"
 {cluster}
 [[network]]
 name = "public"
@@ -48,7 +48,10 @@ kind = "lan"
 network = "public"
 
 {groups}"#,
-            detect = self.make.detect.as_millis(),
+            detect = match self.make.automatic {
+                true => "auto".to_owned(),
+                false => format!("{}ms", self.make.detect.as_millis()),
+            },
             cluster = self.make.cluster,
         )
     }

@@ -9,6 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use nix::{time::clock_getcpuclockid, unistd::Pid};
 use tasuki_proto::v1::{self as wire, cluster_client::ClusterClient};
 
 use super::{Cluster, GROUP, SERVERS, calls::channel, round::boot_clock};
@@ -177,7 +178,7 @@ impl Alarms {
     }
 }
 
-/// Watches a whole cluster to which nothing is done.
+/// Watches a whole cluster in which nothing fails. Its registry is backed up again and again meanwhile.
 ///
 /// # Errors
 /// When it is not whole before, or the service does not answer.
@@ -190,7 +191,11 @@ pub fn false_alarms(cluster: &Cluster, span: Duration) -> io::Result<Alarms> {
     let events = cluster.calls().events((0..SERVERS.len()).map(|server| cluster.data(server)));
     let client = Client::start(cluster.lab().client(), cluster.target(), Pace::default())?;
     let began = boot_clock();
-    std::thread::sleep(span);
+    let until = Instant::now() + span;
+    for server in (0..SERVERS.len()).cycle().take_while(|_| Instant::now() < until) {
+        cluster.tasuki(server, &["registry", "backup"])?; // where that fails, the reason is among the alarms
+        std::thread::sleep(span / 10);
+    }
     let history = client.finish();
     let seen = events.so_far();
     // A node whose lease ended was killed by its guard and is another process now.
@@ -212,13 +217,7 @@ pub fn false_alarms(cluster: &Cluster, span: Duration) -> io::Result<Alarms> {
 }
 
 fn cpu_time(pid: i32) -> io::Result<Duration> {
-    let text = fs::read_to_string(format!("/proc/{pid}/stat"))?;
-    let fields = text.rsplit_once(')').map_or("", |(_, rest)| rest);
-    // User and system time: fields 14 and 15, of which the third comes first here.
-    let ticks: u64 =
-        fields.split_whitespace().skip(11).take(2).filter_map(|ticks| ticks.parse::<u64>().ok()).sum();
-    // Linux says ticks of 10 ms to user space, whatever its timer does.
-    Ok(Duration::from_millis(ticks * 10))
+    Ok(clock_getcpuclockid(Pid::from_raw(pid))?.now()?.into())
 }
 
 fn resident(pid: i32) -> io::Result<u64> {

@@ -1,7 +1,9 @@
 //! One fault, measured: by a client outside, and by a probe on every server.
 
 use std::{
-    fmt, io,
+    fmt,
+    hash::{BuildHasher as _, RandomState},
+    io,
     time::{Duration, Instant},
 };
 
@@ -107,7 +109,7 @@ impl Cluster {
         if before.server != NAMES[active] {
             return Err(io::Error::other(format!("{} answers, {} owns", before.server, NAMES[active])));
         }
-        std::thread::sleep(CALM);
+        std::thread::sleep(CALM + any_of(CALM)); // at no particular moment between two beats
 
         let (struck, struck_boot) = (Instant::now(), boot_clock());
         fault.strike(self, active, leader)?;
@@ -213,6 +215,11 @@ impl Round {
 pub fn boot_clock() -> u64 {
     let now = clock_gettime(ClockId::CLOCK_BOOTTIME).map(Duration::from);
     now.map_or(0, |now| u64::try_from(now.as_nanos()).unwrap_or(u64::MAX))
+}
+
+/// Some time that is shorter than this.
+pub(super) fn any_of(span: Duration) -> Duration {
+    span * u32::from(RandomState::new().hash_one(()).to_le_bytes()[0]) / 256
 }
 
 /// Silence is what a client on a poor network or a busy machine sees too.

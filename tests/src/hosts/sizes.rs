@@ -5,8 +5,10 @@ use std::{
     time::{Duration, Instant},
 };
 
+use tasuki_core::timing::Timing;
+
 use super::{
-    Cluster, Make, await_true,
+    Cluster, Make, await_true, beside,
     cost::{self, Usage},
     fault::Fault,
     round::boot_clock,
@@ -16,14 +18,15 @@ use crate::{
     numbers::Times,
 };
 
-/// How long nothing happens.
-const IDLE: Duration = Duration::from_secs(20);
+/// How long nothing happens, and how often.
+const IDLE: Duration = Duration::from_secs(5);
+const SPANS: usize = 5;
 
 /// One size, measured.
 #[derive(Clone, Debug)]
 pub struct Size {
-    /// How many servers.
-    pub servers: usize,
+    /// What the cluster has set by itself.
+    pub detect: Duration,
     /// From the first token until all are up, hear each other and vote as they should, and the service could lose
     /// any of them.
     pub joined: Duration,
@@ -33,6 +36,8 @@ pub struct Size {
     pub leader: Idle,
     /// That of the others: the middle one.
     pub other: Idle,
+    /// What one datagram and its answer at each beat cost a thread that does nothing else, in percent of a core.
+    pub bare: f64,
     /// What a client sees when the server that runs the service, and does not lead, loses its power.
     pub lost: Times,
 }
@@ -50,19 +55,30 @@ pub struct Idle {
 ///
 /// # Errors
 /// When what runs is stopped because others join, when a join fails, or when a loss is not survived.
-pub fn measure(servers: usize, detect: Duration, rounds: u64) -> io::Result<Size> {
-    let cluster = Cluster::prepare(Make { servers, ..Make::with_detect(detect)? })?;
-    let (joined, gap) = joins(&cluster).map_err(|error| {
-        io::Error::other(format!("{servers} servers join: {error}\n{}", cluster.last_words(10)))
-    })?;
+pub fn measure(servers: usize, rounds: u64) -> io::Result<Size> {
+    let (cluster, joined, gap) = form(servers)?;
+    let detect = cluster.await_least_detect()?;
     let (leader, other) = idle(&cluster)?;
+    let bare = beside::bare_beats(cluster.lab(), Timing::automatic(detect, Duration::ZERO).beat, 60)?;
     let mut outages = Vec::new();
     for _ in 0..rounds {
         let round = cluster.suffer(Fault::PowerLost { leads: false })?;
         eprintln!("{servers} servers: {round}");
         outages.push(round.outage);
     }
-    Ok(Size { servers, joined, gap, leader, other, lost: Times::new(outages) })
+    Ok(Size { detect, joined, gap, leader, other, bare, lost: Times::new(outages) })
+}
+
+/// A cluster of so many servers, how long they took to join, and the longest time without an answer meanwhile.
+///
+/// # Errors
+/// When what runs is stopped because others join, or a join fails.
+pub fn form(servers: usize) -> io::Result<(Cluster, Duration, Duration)> {
+    let cluster = Cluster::prepare(Make { servers, ..Make::automatic()? })?;
+    let (joined, gap) = joins(&cluster).map_err(|error| {
+        io::Error::other(format!("{servers} servers join: {error}\n{}", cluster.last_words(10)))
+    })?;
+    Ok((cluster, joined, gap))
 }
 
 /// All others join one after another, while a client asks the group on the first one.
@@ -92,7 +108,18 @@ fn joins(cluster: &Cluster) -> io::Result<(Duration, Duration)> {
     Ok((joined, history.longest_gap().map_or(Duration::ZERO, |gap| gap.length())))
 }
 
+/// Of several spans, the middle one.
 fn idle(cluster: &Cluster) -> io::Result<(Idle, Idle)> {
+    let (leader, other) = (0..SPANS).map(|_| idle_once(cluster)).collect::<io::Result<(Vec<_>, Vec<_>)>>()?;
+    Ok((middle(leader), middle(other)))
+}
+
+fn middle(mut all: Vec<Idle>) -> Idle {
+    all.sort_by(|one, other| one.usage.cpu.total_cmp(&other.usage.cpu));
+    all.get(all.len() / 2).copied().unwrap_or_default()
+}
+
+fn idle_once(cluster: &Cluster) -> io::Result<(Idle, Idle)> {
     let packets =
         || (0..cluster.size()).map(|server| cost::packets(cluster, server)).collect::<io::Result<Vec<_>>>();
     let (before, began) = (packets()?, Instant::now());
@@ -102,7 +129,5 @@ fn idle(cluster: &Cluster) -> io::Result<(Idle, Idle)> {
     let sent = before.iter().zip(after).map(|(before, after)| after.saturating_sub(*before) / seconds);
     let mut all: Vec<Idle> =
         usages.into_iter().zip(sent).map(|((_, usage), packets)| Idle { usage, packets }).collect();
-    let leader = all.swap_remove(leader);
-    all.sort_by(|one, other| one.usage.cpu.total_cmp(&other.usage.cpu));
-    Ok((leader, all.get(all.len() / 2).copied().unwrap_or_default()))
+    Ok((all.swap_remove(leader), middle(all)))
 }
