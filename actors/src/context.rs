@@ -22,7 +22,10 @@ use tasuki_core::{
     timing::Timing,
 };
 use tasuki_storage::MemoryDisk;
-use tokio::sync::{Mutex as AsyncMutex, broadcast, watch};
+use tokio::{
+    sync::{Mutex as AsyncMutex, broadcast, watch},
+    time::Instant,
+};
 
 use crate::{
     journal::Journal,
@@ -122,6 +125,8 @@ pub struct Context {
     pub options: NodeOptions,
     /// This boot.
     pub boot: BootId,
+    /// What beats counts from here, so that a thread is woken once for all of it.
+    pub born: Instant,
     /// The outside.
     pub ports: Ports,
     /// Where its parts run.
@@ -184,6 +189,7 @@ impl Context {
     ) -> Self {
         Self {
             boot: ports.clock.boot_id(),
+            born: Instant::now(),
             registry,
             applied: watch::Sender::new(0),
             raft: watch::Sender::new(None),

@@ -6,7 +6,7 @@ use ractor::{ActorRef, Message};
 use tokio::{
     sync::{broadcast, watch},
     task::JoinHandle,
-    time::{Instant, MissedTickBehavior, interval, sleep_until},
+    time::{Instant, sleep_until},
 };
 
 /// A task that ends with its owner.
@@ -68,22 +68,21 @@ impl Follow {
         }))
     }
 
-    /// One message at every beat; beats that were missed are not made up for.
+    /// One message at once, and one at every beat as counted from `origin`; beats that were missed are not made up for.
     pub fn beats<M: Message>(
+        origin: Instant,
         every: Duration,
         actor: ActorRef<M>,
         make: impl Fn() -> M + Send + 'static,
     ) -> Self {
-        let mut beats = interval(every.max(Duration::from_millis(1)));
-        beats.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        Self(tokio::spawn(async move {
-            loop {
-                beats.tick().await;
-                if actor.cast(make()).is_err() {
-                    return;
-                }
+        let every = every.max(Duration::from_millis(1));
+        Self::task(async move {
+            while actor.cast(make()).is_ok() {
+                let now = Instant::now();
+                let begun = u64::try_from((now - origin).as_nanos() % every.as_nanos()).unwrap_or(0);
+                sleep_until(now + every - Duration::from_nanos(begun)).await;
             }
-        }))
+        })
     }
 }
 
@@ -154,6 +153,17 @@ mod tests {
             tell: &mut Self::State,
         ) -> Result<(), ActorProcessingErr> {
             Ok(tell.send(Instant::now())?)
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn beats_that_begin_later_fall_in_step() {
+        let ((tell, mut told), origin) = (mpsc::unbounded_channel(), Instant::now());
+        sleep(Duration::from_millis(130)).await;
+        let _beats =
+            Follow::beats(origin, Duration::from_millis(50), mock::start(Listener, tell).await, || ());
+        for after in [130, 150, 200] {
+            assert_eq!(told.recv().await, Some(origin + Duration::from_millis(after)));
         }
     }
 

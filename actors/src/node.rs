@@ -114,7 +114,7 @@ async fn route(context: Arc<Context>, parts: sync::Parts, mut incoming: mpsc::Re
                 if let Some(raft) = &*context.raft.borrow() {
                     raft.heard(standing);
                 }
-                parts.lease.cast(LeaseMsg::Granted(grant));
+                parts.lease.cast(LeaseMsg::Renewed((from.clone(), path.clone()), grant));
                 parts.links.beat(&(from, path), seq, echo);
             }
             Ok(LinkMessage::Gossip(data)) => {

@@ -45,7 +45,7 @@ impl Actor for ProfileActor {
     ) -> Result<State, ActorProcessingErr> {
         let follow = [
             Follow::changes(context.registry.subscribe(), me.clone(), || ProfileMsg::Look),
-            Follow::beats(TRY_AGAIN, me, || ProfileMsg::Look),
+            Follow::beats(context.born, TRY_AGAIN, me, || ProfileMsg::Look),
         ];
         // What was adopted at the start is kept already; a registry that is older is not followed.
         let kept = context.ports.profile.adopted().map_or(Revision(0), |profile| profile.sequence);

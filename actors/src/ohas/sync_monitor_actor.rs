@@ -7,13 +7,16 @@
 //! cost this server its lease: a half-hung node must not keep it. The guard watches this monitor too.
 
 use std::{
-    sync::{Arc, atomic::Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
     time::Duration,
 };
 
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tasuki_core::{
-    membership::hang::{Patience, Watched},
+    membership::hang::{LOOKS_A_LEASE, Patience, Watched},
     time::Timestamp,
 };
 
@@ -24,7 +27,7 @@ use crate::{context::Context, follow::Follow, ohas::crs::groups::GroupsMsg, supe
 pub enum MonitorMsg {
     /// Time to ask.
     Beat,
-    /// The groups' supervisor has answered.
+    /// The groups' supervisor answers again.
     Moving,
 }
 
@@ -35,7 +38,8 @@ pub struct SyncMonitorActor;
 pub struct State {
     context: Arc<Context>,
     groups: Slot<GroupsMsg>,
-    answered: Timestamp,
+    /// When the groups' supervisor has answered last, in nanoseconds: that is worth waking nobody.
+    answered: Arc<AtomicU64>,
     /// A lease, by the times that are configured.
     lease: Duration,
     patience: Patience,
@@ -52,9 +56,9 @@ impl Actor for SyncMonitorActor {
         me: ActorRef<MonitorMsg>,
         (context, groups): Self::Arguments,
     ) -> Result<State, ActorProcessingErr> {
-        let answered = context.ports.clock.now();
+        let answered = Arc::new(AtomicU64::new(context.ports.clock.now().0));
         let lease = context.timing().lease;
-        let beats = beats(lease, me);
+        let beats = beats(&context, lease, me);
         Ok(State { context, groups, answered, lease, patience: Patience::new(lease), beats })
     }
 
@@ -66,12 +70,18 @@ impl Actor for SyncMonitorActor {
     ) -> Result<(), ActorProcessingErr> {
         let now = state.context.ports.clock.now();
         match message {
-            MonitorMsg::Moving => state.answered = now,
+            MonitorMsg::Moving => {}
             MonitorMsg::Beat => {
                 state.context.ports.guard.alive(Watched::Monitor);
                 state.keep_time(&me, now);
                 state.watch_sync(now);
-                let answer = move || drop(me.cast(MonitorMsg::Moving)); // it may be restarting
+                let (context, answered) = (state.context.clone(), state.answered.clone());
+                let answer = move || {
+                    answered.store(context.ports.clock.now().0, Ordering::Relaxed);
+                    if !context.healthy.load(Ordering::Relaxed) {
+                        let _ = me.cast(MonitorMsg::Moving); // it may be restarting
+                    }
+                };
                 state.groups.cast(GroupsMsg::Ping(Box::new(answer)));
             }
         }
@@ -80,9 +90,8 @@ impl Actor for SyncMonitorActor {
     }
 }
 
-/// Eight looks a lease.
-fn beats(lease: Duration, me: ActorRef<MonitorMsg>) -> Follow {
-    Follow::beats(lease / 8, me, || MonitorMsg::Beat)
+fn beats(context: &Context, lease: Duration, me: ActorRef<MonitorMsg>) -> Follow {
+    Follow::beats(context.born, lease / LOOKS_A_LEASE, me, || MonitorMsg::Beat)
 }
 
 impl State {
@@ -92,7 +101,7 @@ impl State {
         if lease != self.lease {
             self.lease = lease;
             self.patience.set(lease, now);
-            self.beats = beats(lease, me.clone());
+            self.beats = beats(&self.context, lease, me.clone());
         }
     }
 
@@ -108,7 +117,7 @@ impl State {
     }
 
     fn watch_groups(&self, now: Timestamp) {
-        let healthy = now.since(self.answered) <= self.patience.at(now);
+        let healthy = now.since(Timestamp(self.answered.load(Ordering::Relaxed))) <= self.patience.at(now);
         if self.context.healthy.swap(healthy, Ordering::Relaxed) && !healthy {
             let object = format!("server/{}", self.context.me());
             self.context.tell(
@@ -164,7 +173,7 @@ mod tests {
         groups.set(mock::start(Groups, ()).await);
         mock::start(SyncMonitorActor, (context.clone(), groups.clone())).await;
         let healthy = || context.healthy.load(Ordering::Relaxed);
-        tokio::time::sleep(lease * 2).await;
+        tokio::time::sleep(lease * 17 / 8).await;
         assert!(healthy());
         let answers = groups.get();
         groups.clear();

@@ -10,7 +10,8 @@
 //! ```
 //!
 //! `--servers`, `--tie-break` (none, files, witness, fence, ping), `--profile` (`any`, or one of
-//! `profile`) and `--seconds` of faults say what a run is like; `--jobs` how many run at once.
+//! `profile`), `--auto` (for `detect`) and `--seconds` of faults say what a run is like;
+//! `--jobs` how many run at once.
 
 use std::{
     process::{Command, ExitCode, Stdio},
@@ -64,6 +65,7 @@ struct Arguments {
     tie_break: String,
     seconds: u64,
     trace: bool,
+    automatic: bool,
     profile: String,
     planted: Option<String>,
     bite: bool,
@@ -98,6 +100,7 @@ fn parse() -> Result<Arguments, String> {
         tie_break: "none".into(),
         seconds: 40,
         trace: false,
+        automatic: false,
         profile: "mixed".into(),
         planted: None,
         bite: false,
@@ -108,10 +111,11 @@ fn parse() -> Result<Arguments, String> {
     while let Some(word) = words.next() {
         match word.as_str() {
             "--trace" => parsed.trace = true,
+            "--auto" => parsed.automatic = true,
             "--bite" => parsed.bite = true,
             _ => {}
         }
-        if word == "--trace" || word == "--bite" {
+        if ["--trace", "--auto", "--bite"].contains(&word.as_str()) {
             continue;
         }
         let value = words.next().ok_or_else(|| format!("{word} needs a value"))?;
@@ -162,6 +166,7 @@ fn one(arguments: &Arguments, seed: u64) -> ExitCode {
         tie_break: tie_breaks().remove(arguments.tie_break.as_str()).unwrap_or_default(),
         profile: arguments.profile.clone(),
         faults: arguments.seconds * 1000,
+        automatic: arguments.automatic,
         aloud: arguments.trace,
         planted: arguments.planted.clone(),
     };
@@ -275,7 +280,7 @@ fn found(arguments: &Arguments, bite: &Bite) -> std::io::Result<Option<(u64, Str
     Ok(None)
 }
 
-/// The seeds of a list, one a line: seed, servers, tie-break, profile, and why it is kept.
+/// The seeds of a list, one a line: seed, servers, tie-break, profile, perhaps `--auto`, and why it is kept.
 fn kept(list: &str) -> ExitCode {
     let text = match std::fs::read_to_string(list) {
         Ok(text) => text,
@@ -305,6 +310,7 @@ fn kept(list: &str) -> ExitCode {
             tie_break: tie_break.to_owned(),
             seconds: 40,
             trace: false,
+            automatic: words.next() == Some("--auto"),
             profile: profile.to_owned(),
             planted: None,
             bite: false,
@@ -370,6 +376,7 @@ fn child(arguments: &Arguments, seed: u64) -> std::io::Result<std::process::Chil
     let mut command = Command::new(std::env::current_exe()?);
     command.args(["--seed", &seed.to_string(), "--seconds", &arguments.seconds.to_string()]);
     command.args(["--tie-break", &arguments.tie_break, "--profile", &arguments.profile]);
+    command.args(arguments.automatic.then_some("--auto"));
     if let Some(rule) = &arguments.planted {
         command.args(["--planted", rule]);
     }

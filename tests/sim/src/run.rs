@@ -10,6 +10,7 @@ use tasuki_actors::handle::RegistryError;
 use tasuki_core::{
     config::{ClusterConfig, FenceConfig, FenceKind, Role, ServerConfig, TieBreak},
     ids::{Epoch, Revision, ServerName},
+    membership::knob::LEAST,
     registry::{
         Author, Command, Key, State as Registry,
         state::{ClusterMode, GroupState, Target},
@@ -43,6 +44,8 @@ pub struct Options {
     pub profile: String,
     /// Milliseconds in which things go wrong.
     pub faults: u64,
+    /// The cluster sets `detect` itself, and has come down to the least.
+    pub automatic: bool,
     /// Prints every line of the trace.
     pub aloud: bool,
     /// A rule that is taken out: see `tasuki_core::planted`, and [`OUTSIDE`].
@@ -96,6 +99,9 @@ pub fn run(options: &Options) -> Report {
     // The other scripts cut networks only, and want a server silent by that.
     if matches!(profile, None | Some(Profile::Mixed | Profile::Members)) {
         aside::add(&mut config, options.seed);
+    }
+    if options.automatic {
+        config.settings.timing = Timing::automatic(LEAST, Duration::ZERO);
     }
     if profile == Some(Profile::Retimed) {
         config.settings.timing = Timing::from_detect(Duration::from_millis(times::DETECTS[0]));

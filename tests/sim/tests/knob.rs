@@ -67,3 +67,37 @@ async fn a_server_that_is_late_again_and_again_gets_more_time_and_keeps_what_it_
     assert_eq!((twin.online("web"), twin.machine(&slow).starts()), (Some(slow), starts));
     twin.assert_one_owner_at_a_time();
 }
+
+/// The kinds of what all nodes tell while this happens and for a while after, each with its object.
+async fn told(twin: &Twin, happens: impl FnOnce()) -> Vec<String> {
+    let all = servers(&["kiki", "lala", "mimi"]);
+    let mut heard: Vec<_> = all.iter().map(|server| twin.node(server).unwrap().events()).collect();
+    happens();
+    sleep(LEAST * 10).await;
+    let events = heard.iter_mut().flat_map(|events| std::iter::from_fn(|| events.try_recv().ok()));
+    events
+        .filter(|event| event.revision.is_none())
+        .map(|event| format!("{} {}", event.kind, event.object))
+        .collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_calm_server_asks_once_a_round_over_one_network_and_loses_nothing_with_it() {
+    let twin = calm_cluster().await;
+    let follower = twin.others(&twin.leader().unwrap()).remove(0);
+    let before = twin.sent(&follower);
+    assert_eq!(told(&twin, || {}).await, [""; 0]);
+    let after = twin.sent(&follower);
+    // Ten requests, ten answers to rounds, slow beats on three paths, and gossip.
+    let a_second = (after.datagrams - before.datagrams) / 5;
+    assert!(a_second <= 35 && after.calls == before.calls, "{before:?} {after:?}");
+
+    for network in twin.newest().config().unwrap().settings.heartbeats.iter().map(|path| path.name()) {
+        let cut = told(&twin, || twin.cut_network(network.as_str())).await;
+        assert!(cut.iter().all(|what| what.ends_with(network.as_str())), "{network}: {cut:?}");
+        assert_eq!(cut.iter().filter(|what| what.starts_with("path-lost")).count(), 6, "{cut:?}");
+        let healed = told(&twin, || twin.heal()).await;
+        assert!(healed.len() == 6 && healed.iter().all(|what| what.starts_with("path-normal")), "{healed:?}");
+    }
+    assert_eq!(detect(&twin.newest()), LEAST);
+}

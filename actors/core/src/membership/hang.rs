@@ -9,6 +9,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::time::Timestamp;
 
+/// So often the two watchers look, and give a sign of life. They may then be later than a lease's renewal may.
+pub const LOOKS_A_LEASE: u32 = 4;
+
 /// What is watched.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

@@ -101,7 +101,7 @@ impl Link {
             }
             self.count(seq);
         }
-        let silent = now.since(self.last.unwrap_or(self.since));
+        let silent = now.since(self.silent_since());
         let to = if silent >= pace.lost {
             PathState::Error
         } else if self.last.is_none() {
@@ -111,7 +111,9 @@ impl Link {
         } else {
             PathState::Normal
         };
-        if to == self.state {
+        // More patience is no sign of life.
+        let mends = self.state == PathState::Error || to == PathState::Normal;
+        if to == self.state || mends && event == LinkEvent::Tick {
             return None;
         }
         let from = std::mem::replace(&mut self.state, to);
@@ -146,6 +148,12 @@ impl Link {
             PathState::Normal => std::mem::take(&mut self.bad) || from == PathState::Unknown,
             PathState::Unused | PathState::Unknown => false,
         }
+    }
+
+    /// When it was heard last, or began.
+    #[must_use]
+    pub fn silent_since(&self) -> Timestamp {
+        self.last.unwrap_or(self.since)
     }
 
     /// Whether beats arrive on it, if late.

@@ -3,6 +3,7 @@
 pub mod alone;
 pub mod distance;
 pub mod election;
+pub mod exchange;
 pub mod fencing;
 pub mod gate;
 pub mod hang;

@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use super::lease::BEATS_A_ROUND;
 use crate::{config::HeartbeatPath, time::Timestamp, timing::Timing};
 
 /// A serial line carries 11 kB a second, for all that is said on it: five beats a second are enough.
@@ -32,15 +33,20 @@ impl Pace {
     pub fn of(path: &HeartbeatPath, timing: &Timing) -> Self {
         let slow = |interval: Duration| {
             let every = interval.as_nanos().div_ceil(timing.beat.as_nanos().max(1));
-            let every = u32::try_from(every).unwrap_or(u32::MAX).max(1);
-            let lost = timing.path_lost.max(timing.beat * every * 4);
-            Self { every: every.into(), late: lost / 2, lost }
+            Self::one_in(u32::try_from(every).unwrap_or(u32::MAX).max(1), timing)
         };
         match path {
             HeartbeatPath::Lan { .. } => Self { every: 1, late: timing.path_late, lost: timing.path_lost },
             HeartbeatPath::Com { .. } => slow(COM_INTERVAL),
             HeartbeatPath::Disk { .. } => slow(DISK_INTERVAL),
         }
+    }
+
+    /// One beat in so many, and patience for four of them.
+    #[must_use]
+    pub fn one_in(every: u32, timing: &Timing) -> Self {
+        let lost = timing.path_lost.max(timing.beat * every * 4);
+        Self { every: every.into(), late: lost / 2, lost }
     }
 
     /// That of a path between two of which neither leads, where so many others follow too.
@@ -78,7 +84,10 @@ impl Turn {
     /// The pace at this moment, of one that is `quick` where one of the two leads. Where both `follow`: how many others
     /// do, too.
     pub fn pace(&mut self, quick: Pace, timing: &Timing, follow: Option<u64>, now: Timestamp) -> Pace {
-        self.others = follow.unwrap_or(self.others);
+        // Where the cluster sets its times, the leader is asked once a round only.
+        let seldom = |others: u64| others.max(FOLLOWERS) * u64::from(BEATS_A_ROUND);
+        self.others =
+            follow.map_or(self.others, |others| if timing.automatic { seldom(others) } else { others });
         if std::mem::replace(&mut self.slow, follow.is_some()) != self.slow {
             self.turned = Some(now);
         }

@@ -47,7 +47,7 @@ impl Actor for ClaimsActor {
         claims.actor.set(me.clone());
         let follow = [
             Follow::changes(context.registry.subscribe(), me.clone(), || ClaimsMsg::Look),
-            Follow::beats(context.timing().path_lost, me, || ClaimsMsg::Look),
+            Follow::beats(context.born, context.timing().path_lost, me, || ClaimsMsg::Look),
         ];
         Ok(State { context, claims, under_way: BTreeSet::new(), _follow: follow })
     }

@@ -72,7 +72,7 @@ impl Actor for PlacementActor {
         let follow = [
             Follow::changes(context.registry.subscribe(), me.clone(), || PlacementMsg::Look),
             Follow::changes(context.leading.subscribe(), me.clone(), || PlacementMsg::Look),
-            Follow::beats(context.timing().detect, me, || PlacementMsg::Look),
+            Follow::beats(context.born, context.timing().detect, me, || PlacementMsg::Look),
         ];
         Ok(State {
             context,

@@ -74,7 +74,7 @@ impl Actor for AlertActor {
     ) -> Result<State, ActorProcessingErr> {
         let follow = [
             Follow::events(context.events.subscribe(), me.clone(), AlertMsg::Heard),
-            Follow::beats(AGAIN, me.clone(), || AlertMsg::Look),
+            Follow::beats(context.born, AGAIN, me.clone(), || AlertMsg::Look),
             Follow::task(keep(context.clone(), me)),
         ];
         Ok(State { context, unripe: BTreeMap::new(), busy: false, _follow: follow })

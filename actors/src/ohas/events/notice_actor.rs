@@ -56,7 +56,7 @@ impl Actor for NoticeActor {
         me: ActorRef<NoticeMsg>,
         context: Arc<Context>,
     ) -> Result<State, ActorProcessingErr> {
-        let beats = Follow::beats(LOOK, me, || NoticeMsg::Look);
+        let beats = Follow::beats(context.born, LOOK, me, || NoticeMsg::Look);
         Ok(State { context, couriers: BTreeMap::new(), _beats: beats })
     }
 

@@ -43,7 +43,7 @@ impl Actor for AnnounceActor {
     ) -> Result<State, ActorProcessingErr> {
         let follow = [
             Follow::changes(context.registry.subscribe(), me.clone(), || AnnounceMsg::Look),
-            Follow::beats(context.timing().detect, me, || AnnounceMsg::Look),
+            Follow::beats(context.born, context.timing().detect, me, || AnnounceMsg::Look),
         ];
         Ok(State { context, telling: false, ended: false, _follow: follow })
     }

@@ -78,7 +78,7 @@ impl Actor for MembersActor {
             Follow::changes(context.registry.subscribe(), me.clone(), || MembersMsg::Look),
             Follow::changes(context.leading.subscribe(), me.clone(), || MembersMsg::Look),
             Follow::changes(context.raft_status.subscribe(), me.clone(), || MembersMsg::Look),
-            Follow::beats(context.timing().detect / 4, me, || MembersMsg::Look),
+            Follow::beats(context.born, context.timing().detect / 4, me, || MembersMsg::Look),
         ];
         Ok(State {
             context,

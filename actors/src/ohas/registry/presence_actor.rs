@@ -92,7 +92,7 @@ impl Actor for PresenceActor {
         slot.set(me.clone());
         let follow = [
             Follow::changes(context.registry.subscribe(), me.clone(), || PresenceMsg::Look),
-            Follow::beats(context.timing().detect, me, || PresenceMsg::Look),
+            Follow::beats(context.born, context.timing().detect, me, || PresenceMsg::Look),
         ];
         let began = began(&context.state());
         Ok(State {

@@ -235,8 +235,17 @@ impl RaftNode {
     /// When Raft has stopped: a store error is final for it (see the store's notes).
     pub async fn follow(&self, mut changed: impl FnMut(RaftStatus)) -> String {
         let mut metrics = self.raft.metrics();
+        let mut told = None;
         loop {
-            changed(self.status());
+            // Each answer to each round is a change of Raft's figures, and none of these.
+            let now = {
+                let all = metrics.borrow_watched();
+                let log = (all.last_log_index, all.last_applied, *all.membership_config.log_id());
+                (all.current_leader, all.current_term, log)
+            };
+            if told.replace(now) != Some(now) {
+                changed(self.status());
+            }
             if let Err(fatal) = &metrics.borrow_watched().running_state {
                 return fatal.to_string();
             }

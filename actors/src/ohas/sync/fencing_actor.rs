@@ -106,7 +106,7 @@ impl Actor for FencingActor {
         let follow = [
             Follow::changes(context.registry.subscribe(), me.clone(), || FencingMsg::Look),
             Follow::changes(context.leading.subscribe(), me.clone(), || FencingMsg::Look),
-            Follow::beats(context.timing().detect, me, || FencingMsg::Look),
+            Follow::beats(context.born, context.timing().detect, me, || FencingMsg::Look),
         ];
         Ok(State {
             context,

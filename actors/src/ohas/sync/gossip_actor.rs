@@ -82,11 +82,14 @@ impl Actor for GossipActor {
         let mut config = Config::new_lan(NonZeroU32::new(servers).unwrap_or(NonZeroU32::MIN));
         config.probe_period = timing.detect.max(Duration::from_millis(200));
         config.probe_rtt = config.probe_period / 3;
+        if let Some(rumours) = &mut config.periodic_gossip {
+            rumours.frequency = config.probe_period / 2;
+        }
         config.suspect_to_down_after = timing.detect * 2;
         config.remove_down_after = Some(Duration::from_secs(60));
         let seed = context.options.raft_id.0 ^ context.ports.clock.now().0;
         let foca = Foca::new(identity, config, StdRng::seed_from_u64(seed), PostcardCodec);
-        let announce = Follow::beats(timing.detect, me, || GossipMsg::Announce);
+        let announce = Follow::beats(context.born, timing.detect, me, || GossipMsg::Announce);
         Ok(State { context, links, foca, runtime: AccumulatingRuntime::new(), _announce: announce })
     }
 

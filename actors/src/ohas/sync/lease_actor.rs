@@ -4,6 +4,7 @@
 //! a restart: both. A holder born anew asks again, within the lease that the guard still counts; a
 //! grant table born anew takes every server to hold a full lease (R2).
 
+mod judging;
 mod setting;
 mod standing;
 
@@ -17,29 +18,31 @@ use ractor::{Actor, ActorProcessingErr, ActorRef, RpcReplyPort};
 use tasuki_core::{
     ids::{Incarnation, NetworkName, ServerName, Term},
     membership::{
-        fencing::{Fences, is_guarded},
+        exchange,
+        fencing::Fences,
         hang::Watched,
         knob::Knob,
-        lease::{Grant, Grantor, GrantorAction, GrantorEvent, Holder, HolderAction, HolderEvent, Request},
+        lease::{
+            BEATS_A_ROUND, Grant, Grantor, GrantorAction, GrantorEvent, Holder, HolderAction, HolderEvent,
+            Request,
+        },
         respite::Respites,
         times::{Times, not_followed},
         view::{GossipState, PeerView},
     },
     planted::{self, Planted},
-    reason::Reason,
-    registry::{Author, Command, Key, Level, State as Registry},
+    registry::{Level, State as Registry},
     time::Timestamp,
     timing::Timing,
 };
 
 use super::{
     lease_call,
-    links::{LinkMessage, Links, send_over},
+    links::{LinkMessage, Links, PathKey, send_over},
 };
 use crate::{
     context::{Context, Leading},
     follow::Follow,
-    propose::propose,
     said::RegistryError,
     supervise::Slot,
 };
@@ -58,6 +61,8 @@ pub enum LeaseMsg {
     Call(ServerName, Request, RpcReplyPort<Option<Grant>>),
     /// A leader answered.
     Granted(Grant),
+    /// The same with a beat on this path.
+    Renewed(PathKey, Grant),
     /// A round that was sent then was answered by a quorum in this term (R1, R3).
     Confirmed(Timestamp, Term),
     /// No round of a leader before this one, of this term, was sent after that (R2a).
@@ -70,6 +75,8 @@ pub enum LeaseMsg {
     Withheld(ServerName, RpcReplyPort<Option<Timestamp>>),
     /// It may be this server's turn to stand for election.
     Turn,
+    /// Somebody's takeover wait is over, between two beats.
+    Due,
     /// Everything has stopped: no lease any more (R7).
     HandBack(RpcReplyPort<()>),
 }
@@ -95,6 +102,8 @@ pub struct State {
     /// Calls for the own lease, and to whom: what the leader before has not answered holds up nothing.
     calls: (Option<ServerName>, Arc<tokio::sync::Semaphore>),
     beats: u64,
+    /// Grants count as signs of life: see the core's [`exchange`].
+    sparing: bool,
     /// The last request of each peer, and the path over which it came first.
     asked: BTreeMap<ServerName, ((Incarnation, u64), NetworkName)>,
     /// Peers that were heard in this actor's life: only their silence says something.
@@ -108,9 +117,6 @@ pub struct State {
 const ROUNDS: usize = 4;
 /// Calls for the own lease under way at once, to one leader.
 const CALLS: usize = 4;
-/// Beats from one round to the next. A round costs a call to every voter; one that is a beat older
-/// costs the lease only that beat (R1).
-const BEATS_A_ROUND: u64 = 2;
 
 impl Actor for LeaseActor {
     type Msg = LeaseMsg;
@@ -127,7 +133,7 @@ impl Actor for LeaseActor {
         let timing = context.timing();
         context.set_present_timing(timing.clone());
         let follow = [
-            Follow::beats(timing.beat, me.clone(), || LeaseMsg::Beat),
+            Follow::beats(context.born, timing.beat, me.clone(), || LeaseMsg::Beat),
             Follow::changes(context.registry.subscribe(), me.clone(), || LeaseMsg::Registry),
             Follow::changes(context.applied.subscribe(), me.clone(), || LeaseMsg::Applied),
         ];
@@ -148,6 +154,7 @@ impl Actor for LeaseActor {
             last_round: Timestamp(0),
             calls: (None, Arc::new(tokio::sync::Semaphore::new(0))),
             beats: 0,
+            sparing: false,
             asked: BTreeMap::new(),
             heard: BTreeSet::new(),
             ask: None,
@@ -169,9 +176,10 @@ impl Actor for LeaseActor {
             LeaseMsg::Registry => state.registry_changed(&me),
             LeaseMsg::Applied => state.applied_changed(&me),
             LeaseMsg::Ask(server, path, request) => {
-                // The same request comes over every path: the first is answered, where it came from.
+                // The same request comes over every path: the first is answered, where it came from. Each is, where
+                // the answer says which path works.
                 let asked = (request.incarnation, request.seq);
-                if state.asked.get(&server).is_none_or(|(before, _)| *before != asked) {
+                if state.sparing || state.asked.get(&server).is_none_or(|(before, _)| *before != asked) {
                     state.asked.insert(server.clone(), (asked, path));
                     state.asked(&me, server, request);
                 }
@@ -187,6 +195,10 @@ impl Actor for LeaseActor {
                 let _ = reply.send(grant); // whoever asked may have gone
             }
             LeaseMsg::Granted(grant) => state.hold(&me, HolderEvent::Granted(grant)),
+            LeaseMsg::Renewed(path, grant) => {
+                state.exchanged(path);
+                state.hold(&me, HolderEvent::Granted(grant));
+            }
             LeaseMsg::Confirmed(sent, term) => {
                 // R3: the first answered round of a term proves that an entry of it is applied.
                 if state.grantor.term() != Some(term) {
@@ -194,6 +206,9 @@ impl Actor for LeaseActor {
                     state.knob = Knob::new(state.context.ports.clock.now());
                     state.ask_for_the_youngest(&me, term);
                     state.context.tell("leading", "cluster", format!("leads the cluster in term {term}"));
+                    // Nothing is granted before the next round, and all leases are running out.
+                    state.beats = u64::from(BEATS_A_ROUND) - 1;
+                    state.round(&me);
                 } else {
                     state.lead(&me, GrantorEvent::Confirmed { sent });
                 }
@@ -217,6 +232,7 @@ impl Actor for LeaseActor {
             LeaseMsg::Withheld(server, reply) => {
                 let _ = reply.send(state.grantor.withheld_until(&server)); // whoever asked may have gone
             }
+            LeaseMsg::Due => state.lead(&me, GrantorEvent::Tick),
             LeaseMsg::Turn => state.round(&me),
             LeaseMsg::HandBack(reply) => {
                 state.hold(&me, HolderEvent::HandBack);
@@ -232,19 +248,45 @@ impl State {
     fn beat(&mut self, me: &ActorRef<LeaseMsg>) {
         self.context.ports.guard.alive(Watched::Sync);
         self.context.sync_moved.store(self.context.ports.clock.now().0, Ordering::Relaxed);
-        let healthy = self.context.healthy.load(Ordering::Relaxed);
         self.keep_time(me);
-        let patience = self.timing.path_late;
-        self.hold(me, HolderEvent::Beat { healthy, patience });
-        self.links.beat_all(self.ask.take());
+        self.ask_and_beat(me);
         self.round(me);
         let silent = self.silent();
         self.lead(me, GrantorEvent::Silent(silent));
         self.lead(me, GrantorEvent::Tick);
         if self.grantor.term().is_some() {
             self.set_knob();
+            self.judge_in_time(me);
         }
         self.publish();
+    }
+
+    /// Asks for the own lease where that is of use, and has the paths beat.
+    fn ask_and_beat(&mut self, me: &ActorRef<LeaseMsg>) {
+        let (leader, voters) = {
+            let status = self.context.raft_status.borrow();
+            (status.leader.clone(), status.voters.len())
+        };
+        self.sparing = exchange::counts(&self.timing, voters, self.context.state().level());
+        let now = self.context.ports.clock.now();
+        let last = leader.as_ref().and_then(|leader| self.links.exchange(leader));
+        if !(last.is_some_and(|last| last.stands(&self.timing, now))
+            && self.holder.is_fresh(&self.timing, now))
+        {
+            let healthy = self.context.healthy.load(Ordering::Relaxed);
+            let patience = self.timing.path_late.max(exchange::overdue(&self.timing));
+            self.hold(me, HolderEvent::Beat { healthy, patience });
+        }
+        self.links.wake_stalled(&self.timing, now);
+        self.links.beat_all(self.ask.take());
+        self.links.follow(leader.as_ref());
+    }
+
+    /// A grant went over this path.
+    fn exchanged(&self, path: PathKey) {
+        if self.sparing {
+            self.links.exchanged(path, &self.timing, self.context.ports.clock.now());
+        }
     }
 
     /// The times may have changed, or a change may be over.
@@ -254,7 +296,7 @@ impl State {
             return;
         }
         if timing.beat != self.timing.beat {
-            self.follow[0] = Follow::beats(timing.beat, me.clone(), || LeaseMsg::Beat);
+            self.follow[0] = Follow::beats(self.context.born, timing.beat, me.clone(), || LeaseMsg::Beat);
         }
         self.grantor.set_timing(timing.clone());
         self.context.set_present_timing(timing.clone());
@@ -342,7 +384,7 @@ impl State {
             return;
         };
         self.beats += 1;
-        if self.grantor.term().is_some() && !self.beats.is_multiple_of(BEATS_A_ROUND) {
+        if self.grantor.term().is_some() && !self.beats.is_multiple_of(BEATS_A_ROUND.into()) {
             return;
         }
         // A round keeps the others from electing somebody else, as a beat of Raft does. Who keeps still
@@ -452,6 +494,7 @@ impl State {
                 GrantorAction::Grant { to, grant } => {
                     let Some((_, path)) = self.asked.get(&to) else { continue };
                     if self.context.state().level() >= Level::KNOB {
+                        self.exchanged((to.clone(), path.clone()));
                         self.links.renew(&(to, path.clone()), grant);
                     } else {
                         send_over(&self.context, &to, path, &LinkMessage::Granted(grant));
@@ -467,44 +510,6 @@ impl State {
                 }
             }
         }
-    }
-
-    /// R36: its groups are taken over once a device or an operator has confirmed its end.
-    fn request_fence(
-        &self,
-        me: &ActorRef<LeaseMsg>,
-        server: ServerName,
-        incarnation: Incarnation,
-        silent: Duration,
-    ) {
-        let because = format!("no lease request for {} ms", silent.as_millis());
-        let text = format!("{server} sent no lease request for {} ms: it is fenced", silent.as_millis());
-        self.context.tell("fence-requested", format!("server/{server}"), text);
-        let command = Command::RequestFence { server: server.clone(), incarnation, because };
-        self.propose_end(me, server, command, Reason::LeaseRanOut { silent });
-    }
-
-    fn judge(&self, me: &ActorRef<LeaseMsg>, server: ServerName, incarnation: Incarnation, silent: Duration) {
-        let text = format!("{server} sent no lease request for {} ms: it is gone", silent.as_millis());
-        self.context.tell("server-judged", format!("server/{server}"), text);
-        // One that has fencing devices is judged only by what it said itself.
-        let command = if is_guarded(&self.context.state(), &server) {
-            Command::ServerStopped { server: server.clone(), incarnation }
-        } else {
-            Command::ServerGone { server: server.clone(), incarnation }
-        };
-        self.propose_end(me, server, command, Reason::LeaseRanOut { silent });
-    }
-
-    fn propose_end(&self, me: &ActorRef<LeaseMsg>, server: ServerName, command: Command, reason: Reason) {
-        let (context, me) = (self.context.clone(), me.clone());
-        let key = Key::Presence(server.clone());
-        let read = vec![(key.clone(), context.state().revision_of(&key))];
-        tokio::spawn(async move {
-            let author = Author::Leader(context.me().clone());
-            let outcome = propose(&context, author, command, Some(reason), read).await.map(|_| ());
-            let _ = me.cast(LeaseMsg::Judged(server, outcome));
-        });
     }
 
     /// Tells placement whether this server decides, and who is fit.

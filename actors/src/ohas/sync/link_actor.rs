@@ -62,6 +62,10 @@ pub struct State {
     leader: Option<ServerName>,
     /// A beat was sent since the last tick, with the answer to the peer.
     has_beaten: bool,
+    /// While grants are exchanged with the peer in time: whether over this path.
+    carries: Option<bool>,
+    /// Where they were lately: the pace of that time, by which statistics go.
+    steady: Option<Pace>,
     next: u64,
     sent: BTreeMap<u64, Timestamp>,
     heard: Option<(u64, Timestamp)>,
@@ -100,6 +104,8 @@ impl Actor for LinkActor {
             phase,
             leader: None,
             has_beaten: false,
+            carries: None,
+            steady: None,
             next: 0,
             sent: BTreeMap::new(),
             heard: None,
@@ -114,22 +120,10 @@ impl Actor for LinkActor {
     ) -> Result<(), ActorProcessingErr> {
         let now = state.context.ports.clock.now();
         match message {
-            LinkMsg::Tick(beat) => {
-                state.beat = beat;
-                let (timing, pace) = state.times(now);
-                let (since, has_beaten) =
-                    ((beat + state.phase) % pace.every, std::mem::take(&mut state.has_beaten));
-                if (since == 0 || state.next == 0) && !has_beaten {
-                    state.send_beat(None, now);
-                }
-                state.take(LinkEvent::Tick, &timing, &pace, now);
-                if state.turn.is_slow() {
-                    state.links.rest(&state.key, beat + pace.every - since, state.leader.as_ref());
-                }
-            }
+            LinkMsg::Tick(beat) => state.tick(beat, now),
             LinkMsg::Renew(grant) => {
                 state.send_beat(Some(grant), now);
-                state.has_beaten = true;
+                state.has_beaten = state.carries.is_none();
             }
             LinkMsg::Beat { seq, echo } => {
                 state.heard = Some((seq, now));
@@ -151,6 +145,24 @@ impl Actor for LinkActor {
 }
 
 impl State {
+    fn tick(&mut self, beat: u64, now: Timestamp) {
+        self.beat = beat;
+        let (timing, pace) = self.times(now);
+        let (since, has_beaten) = ((beat + self.phase) % pace.every, std::mem::take(&mut self.has_beaten));
+        let due = match self.carries {
+            Some(true) => self.links.ask_for(&self.key.0).is_some(),
+            Some(false) => since == 0,
+            None => (since == 0 || self.next == 0) && !has_beaten,
+        };
+        if due {
+            self.send_beat(None, now);
+        }
+        self.take(LinkEvent::Tick, &timing, &pace, now);
+        if self.turn.is_slow() || self.carries.is_some() {
+            self.links.rest(&self.key, beat + pace.every - since, self.leader.as_ref());
+        }
+    }
+
     fn send_beat(&mut self, grant: Option<Grant>, now: Timestamp) {
         self.next += 1;
         self.sent.insert(self.next, now);
@@ -168,7 +180,8 @@ impl State {
                 Some(grant) => LinkMessage::Renewed { seq, echo, standing, grant },
                 None => {
                     // A request over a path that works in this direction only would be granted, and the grant lost.
-                    let ask = self.links.ask_for(&self.key.0).filter(|_| self.link.is_heard());
+                    let asks = self.carries.unwrap_or(self.link.is_heard());
+                    let ask = self.links.ask_for(&self.key.0).filter(|_| asks);
                     LinkMessage::Beat { seq, echo, ask, standing }
                 }
             }
@@ -182,6 +195,12 @@ impl State {
         let timing = self.context.present_timing();
         let (quick, follow) = (Pace::of(&self.path, &timing), self.follow());
         let pace = self.turn.pace(quick, &timing, follow, now);
+        let has_leases = !self.turn.is_slow() && !HeartbeatPath::is_evidence_only(&self.key.1);
+        let exchange = self.links.exchange(&self.key.0).filter(|_| has_leases);
+        self.steady = exchange.as_ref().map(|last| last.steady(&self.key.1, &timing));
+        self.carries =
+            exchange.as_ref().filter(|last| last.stands(&timing, now)).map(|last| last.over == self.key.1);
+        let pace = exchange.map_or(pace, |last| last.pace(pace, self.link.silent_since(), &timing, now));
         (timing, pace)
     }
 
@@ -208,12 +227,13 @@ impl State {
     }
 
     fn take(&mut self, event: LinkEvent, timing: &Timing, pace: &Pace, now: Timestamp) {
+        let steady = &self.steady.unwrap_or(*pace);
         if let LinkEvent::Beat { round_trip, .. } = event {
-            self.punctuality.heard(timing, pace, now);
+            self.punctuality.heard(timing, steady, now);
             round_trip.into_iter().for_each(|round_trip| self.distance.heard(round_trip));
         }
         let change = self.link.on(event, pace, now);
-        let one_way = self.link.is_one_way(pace, now);
+        let one_way = self.link.is_one_way(steady, now);
         // Statistics once in a while.
         let due = change.is_some() || one_way != self.one_way || self.beat - self.counted >= 20;
         if due {

@@ -13,10 +13,13 @@ use tasuki_core::{
     config::{HeartbeatPath, Role},
     ids::{Incarnation, NetworkName, ServerName},
     membership::{
+        exchange::Exchange,
         gate::Standing,
         lease::{Grant, Request},
         view::{GossipState, PathView, PeerView},
     },
+    time::Timestamp,
+    timing::Timing,
 };
 
 use crate::{
@@ -33,7 +36,7 @@ pub enum LinkMessage {
         seq: u64,
         /// The peer's last beat, for its round trip.
         echo: Option<Echo>,
-        /// To the leader: renew my lease. It rides on every path on which the leader is heard, so that the
+        /// To the leader: renew my lease. It rides only on paths on which the leader is heard, so that the
         /// answer gets through, and costs no datagram of its own.
         ask: Option<Request>,
         /// What the sender's log has (R15).
@@ -129,6 +132,7 @@ pub struct Links {
     paths: Mutex<BTreeMap<PathKey, PathView>>,
     gossip: Mutex<BTreeMap<ServerName, GossipState>>,
     ask: Mutex<Option<(ServerName, Request)>>,
+    exchanges: Mutex<BTreeMap<ServerName, Exchange>>,
 }
 
 impl Links {
@@ -146,6 +150,10 @@ impl Links {
 
     fn gossip(&self) -> MutexGuard<'_, BTreeMap<ServerName, GossipState>> {
         self.gossip.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn exchanges(&self) -> MutexGuard<'_, BTreeMap<ServerName, Exchange>> {
+        self.exchanges.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Where the actor of a path is reached: from here on the path has one.
@@ -179,6 +187,28 @@ impl Links {
         if let Some(slot) = slot {
             slot.cast(LinkMsg::Renew(grant));
         }
+    }
+
+    /// A grant went over this path, and counts as a sign of life.
+    pub(super) fn exchanged(&self, (peer, over): PathKey, timing: &Timing, at: Timestamp) {
+        let next = Exchange { at, over };
+        self.exchanges().entry(peer).or_insert_with(|| next.clone()).renew(next, timing);
+    }
+
+    /// The last one with this peer.
+    pub(super) fn exchange(&self, peer: &ServerName) -> Option<Exchange> {
+        self.exchanges().get(peer).cloned()
+    }
+
+    /// Before a beat: no path rests to a peer with which a grant is overdue.
+    pub(super) fn wake_stalled(&self, timing: &Timing, now: Timestamp) {
+        self.exchanges().retain(|peer, exchange| {
+            if !exchange.stands(timing, now) {
+                let mut slots = self.slots();
+                slots.iter_mut().filter(|((to, _), _)| to == peer).for_each(|(_, path)| path.rests_until = 0);
+            }
+            !exchange.is_forgotten(timing, now)
+        });
     }
 
     /// What gossip says of a server.
@@ -224,10 +254,13 @@ impl Links {
 
     /// Time to send a beat on every path where one is due, to the leader with this request for the lease.
     pub fn beat_all(&self, ask: Option<(ServerName, Request)>) {
+        let carries = ask.as_ref().and_then(|(to, _)| Some((to.clone(), self.exchange(to)?.over)));
         *self.ask.lock().unwrap_or_else(PoisonError::into_inner) = ask;
         let now = self.beats.fetch_add(1, Ordering::Relaxed) + 1;
-        for path in self.slots().values().filter(|path| path.rests_until <= now) {
-            path.slot.cast(LinkMsg::Tick(now));
+        for (key, path) in &*self.slots() {
+            if path.rests_until <= now || carries.as_ref() == Some(key) {
+                path.slot.cast(LinkMsg::Tick(now));
+            }
         }
     }
 

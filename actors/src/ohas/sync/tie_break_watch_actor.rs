@@ -46,7 +46,7 @@ impl Actor for TieBreakWatchActor {
         me: ActorRef<WatchMsg>,
         context: Arc<Context>,
     ) -> Result<State, ActorProcessingErr> {
-        let follow = Follow::beats(context.timing().detect, me, || WatchMsg::Look);
+        let follow = Follow::beats(context.born, context.timing().detect, me, || WatchMsg::Look);
         Ok(State { context, asks: false, failed: 0, _follow: follow })
     }
 

@@ -79,7 +79,7 @@ impl Actor for VoteActor {
         me: ActorRef<VoteMsg>,
         (context, lease): Self::Arguments,
     ) -> Result<State, ActorProcessingErr> {
-        let follow = Follow::beats(context.timing().beat, me, || VoteMsg::Beat);
+        let follow = Follow::beats(context.born, context.timing().beat, me, || VoteMsg::Beat);
         let again = context.ports.clock.now();
         Ok(State {
             context,

@@ -263,7 +263,7 @@ impl Actor for VotingFileActor {
         (context, desk, path): Self::Arguments,
     ) -> Result<State, ActorProcessingErr> {
         let now = context.ports.clock.now();
-        let beats = Follow::beats(interval(&context.timing()), me, || VotingFileMsg::Beat);
+        let beats = Follow::beats(context.born, interval(&context.timing()), me, || VotingFileMsg::Beat);
         let view = FileView::new(&path, now);
         let peers = BTreeMap::new();
         Ok(State { context, desk, path, view, seq: 0, under_way: false, failing: now, peers, _beats: beats })

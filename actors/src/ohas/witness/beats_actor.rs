@@ -2,7 +2,7 @@
 //!
 //! Started by the synchronisation supervisor of a witness; owns nothing that a restart loses.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 
@@ -18,7 +18,8 @@ pub struct BeatsActor;
 /// Its state.
 pub struct State {
     links: Arc<Links>,
-    _beats: Follow,
+    context: Arc<Context>,
+    beats: (Duration, Follow),
 }
 
 impl Actor for BeatsActor {
@@ -31,17 +32,22 @@ impl Actor for BeatsActor {
         me: ActorRef<Beat>,
         (context, links): Self::Arguments,
     ) -> Result<State, ActorProcessingErr> {
-        let beats = Follow::beats(context.timing().beat, me, || Beat);
-        Ok(State { links, _beats: beats })
+        let every = context.timing().beat;
+        let beats = (every, Follow::beats(context.born, every, me, || Beat));
+        Ok(State { context, links, beats })
     }
 
     async fn handle(
         &self,
-        _me: ActorRef<Beat>,
+        me: ActorRef<Beat>,
         Beat: Beat,
         state: &mut State,
     ) -> Result<(), ActorProcessingErr> {
         state.links.beat_all(None);
+        let every = state.context.timing().beat;
+        if every != state.beats.0 {
+            state.beats = (every, Follow::beats(state.context.born, every, me, || Beat));
+        }
         Ok(())
     }
 }

@@ -49,7 +49,7 @@ impl Actor for HandoverActor {
         let follow = [
             Follow::changes(context.raft_status.subscribe(), me.clone(), || Look),
             // An heir that is behind is asked until it has caught up.
-            Follow::beats(context.timing().beat, me, || Look),
+            Follow::beats(context.born, context.timing().beat, me, || Look),
         ];
         Ok(State { context, tries: 0, _follow: follow })
     }

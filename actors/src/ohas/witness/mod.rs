@@ -69,12 +69,12 @@ fn heartbeats(context: &Arc<Context>, parts: &sync::Parts) -> SupervisorSpec {
 /// so has to be through with a silent leader by then.
 #[must_use]
 pub fn raft_times(context: &Context) -> RaftTimes {
-    let (timing, moment) = (context.timing(), Duration::from_millis(1));
+    let (timing, moment) = (context.shortest_timing(), Duration::from_millis(1));
     if context.options.role.runs_groups() {
         let vote = timing.vote_patience();
         return RaftTimes { vote, led: vote + moment };
     }
-    let led = context.shortest_timing().silence() * 7 / 8;
+    let led = timing.silence() * 7 / 8;
     RaftTimes { vote: led - moment, led }
 }
 

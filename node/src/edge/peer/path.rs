@@ -66,13 +66,17 @@ impl Lines {
         identity: &Identity,
         settings: &PeerSettings,
     ) -> Result<Self, PeerError> {
-        let client = |keep_alive, while_idle| {
+        let client = |keep_alive| {
             let way = identity.way_to(peer, address, settings.connect);
             let way = way.map_err(|error| PeerError::Unreachable(error.to_string()))?;
+            // While nobody calls, the kernel asks: that wakes neither node. It counts in seconds.
+            let idle = Duration::max(keep_alive, Duration::from_secs(1));
             let channel = way
                 .http2_keep_alive_interval(keep_alive)
                 .keep_alive_timeout(keep_alive)
-                .keep_alive_while_idle(while_idle)
+                .tcp_keepalive(Some(idle))
+                .tcp_keepalive_interval(Some(idle))
+                .tcp_keepalive_retries(Some(2))
                 .connect_lazy();
             Ok(PeerClient::new(channel)
                 .max_decoding_message_size(MESSAGE_LIMIT)
@@ -80,8 +84,8 @@ impl Lines {
         };
         let since = Instant::now();
         Ok(Self {
-            calls: client(settings.keep_alive, true)?,
-            bulk: client(settings.stall, false)?,
+            calls: client(settings.keep_alive)?,
+            bulk: client(settings.stall)?,
             since,
             until: since + settings.stand.mul_f32(1.0 + rand::random::<f32>() / 10.0),
         })

@@ -49,7 +49,7 @@ pub struct PeerSettings {
     pub hedge: Duration,
     /// For a connection, and again for its TLS handshake.
     pub connect: Duration,
-    /// Between two signs of life on an idle connection, and how long to wait for the answer.
+    /// Between two signs of life on a silent connection, and how long to wait for the answer.
     pub keep_alive: Duration,
     /// A snapshot that has not moved for this long is sent again on the next path. Signs of life on its
     /// connection wait behind it, and have as long.

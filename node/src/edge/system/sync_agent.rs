@@ -12,7 +12,10 @@ use std::{
     time::Duration,
 };
 
-use tasuki_core::{membership::hang::Watched, time::Timestamp};
+use tasuki_core::{
+    membership::hang::{LOOKS_A_LEASE, Watched},
+    time::Timestamp,
+};
 use tasuki_system::{clock, guard::GuardClient, scheduling};
 
 use super::SystemGuard;
@@ -49,7 +52,7 @@ fn watch(guard: &SystemGuard) {
         if let Some(silent) = hang(client.last_alive(Watched::Sync), clock::now(), guard.patience()) {
             tell(&client, silent);
         }
-        thread::sleep((lease / 8).min(LONGEST));
+        thread::sleep((lease / LOOKS_A_LEASE).min(LONGEST));
     }
 }
 

@@ -17,7 +17,12 @@ use nix::{
     sys::{prctl::set_pdeathsig, signal::SigSet, signal::Signal},
     unistd::{dup2_stdin, getppid},
 };
-use tasuki_core::{config::OnHang, membership::hang::Watched, registry::state::AfterStop, time::Timestamp};
+use tasuki_core::{
+    config::OnHang,
+    membership::hang::{LOOKS_A_LEASE, Watched},
+    registry::state::AfterStop,
+    time::Timestamp,
+};
 use tokio::{
     io::unix::AsyncFd,
     sync::{oneshot, watch},
@@ -163,12 +168,12 @@ impl GuardClient {
 
     /// Tells the guard the times that the cluster is configured for.
     pub fn set_times(&self, lease: Duration, guard_budget: Duration, on_hang: OnHang) {
-        let often = u64::try_from((lease / 10).as_nanos()).unwrap_or(u64::MAX);
+        let often = u64::try_from((lease / (LOOKS_A_LEASE + 1)).as_nanos()).unwrap_or(u64::MAX);
         self.shared.alive_every.store(often, Ordering::Relaxed);
         self.shared.insist(&ToGuard::Times { lease, guard_budget, on_hang });
     }
 
-    /// A part of this process moves (O9). Cheap: the guard is told ten times a lease at most.
+    /// A part of this process moves (O9). Cheap: the guard is told five times a lease at most.
     pub fn alive(&self, part: Watched) {
         let Some(signs) = self.shared.alive.get(part as usize) else { return };
         let at = clock::now();

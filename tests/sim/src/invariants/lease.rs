@@ -70,6 +70,10 @@ impl Invariant for Lease {
         "R1 to R6, R9, R10, R38"
     }
 
+    fn allow(&mut self, timing: &Timing) {
+        Self { lease: self.lease, budget: self.budget, .. } = Self::new(timing);
+    }
+
     fn look(&mut self, fact: &Fact, world: &State) -> Result<(), String> {
         if let What::Started { which, leased: false, .. } = &fact.what {
             let machine = &world.machines[fact.machine];

@@ -13,11 +13,14 @@ mod settled;
 mod sound;
 mod stop_reason;
 
-use std::fmt;
+use std::{fmt, time::Duration};
 
-use tasuki_core::config::ClusterConfig;
+use tasuki_core::{config::ClusterConfig, timing::Timing};
 
-use crate::{fact::Fact, world::State};
+use crate::{
+    fact::{Fact, What},
+    world::State,
+};
 
 /// Something that must not happen has happened.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,6 +52,8 @@ pub trait Invariant {
     /// # Errors
     /// What is wrong.
     fn look(&mut self, fact: &Fact, world: &State) -> Result<(), String>;
+    /// From now on such times are to be allowed for.
+    fn allow(&mut self, _timing: &Timing) {}
     /// Looks at the end of every step.
     ///
     /// # Errors
@@ -59,14 +64,18 @@ pub trait Invariant {
 }
 
 /// All of them.
-pub struct Invariants(Vec<Box<dyn Invariant>>);
+pub struct Invariants {
+    all: Vec<Box<dyn Invariant>>,
+    /// The longest `detect` that the cluster has had.
+    detect: Duration,
+}
 
 impl Invariants {
     /// All of them, for a cluster of this configuration.
     #[must_use]
     pub fn new(config: &ClusterConfig) -> Self {
         let timing = &config.settings.timing;
-        Self(vec![
+        let all: Vec<Box<dyn Invariant>> = vec![
             Box::new(one_owner::OneOwner::new(timing)),
             Box::new(lease::Lease::new(timing)),
             Box::new(committed::Committed::default()),
@@ -78,7 +87,8 @@ impl Invariants {
             Box::new(obeys::Obeys::new(timing)),
             Box::new(fresh::Fresh::default()),
             Box::new(sound::Sound),
-        ])
+        ];
+        Self { all, detect: timing.detect }
     }
 
     /// Shows all of them something that happened.
@@ -86,7 +96,13 @@ impl Invariants {
     /// # Errors
     /// The first that is broken.
     pub fn look(&mut self, fact: &Fact, world: &State) -> Result<(), Violation> {
-        for invariant in &mut self.0 {
+        if let What::Applied(state) = &fact.what
+            && let Some(timing) = state.timing().filter(|timing| timing.detect > self.detect)
+        {
+            self.detect = timing.detect;
+            self.all.iter_mut().for_each(|invariant| invariant.allow(&timing));
+        }
+        for invariant in &mut self.all {
             invariant.look(fact, world).map_err(|what| Violation {
                 invariant: invariant.name(),
                 rules: invariant.rules(),
@@ -102,7 +118,7 @@ impl Invariants {
     /// # Errors
     /// The first that is broken.
     pub fn tick(&mut self, world: &State) -> Result<(), Violation> {
-        for invariant in &mut self.0 {
+        for invariant in &mut self.all {
             invariant.tick(world).map_err(|what| Violation {
                 invariant: invariant.name(),
                 rules: invariant.rules(),

@@ -42,6 +42,10 @@ impl Invariant for Obeys {
         "R8"
     }
 
+    fn allow(&mut self, timing: &Timing) {
+        self.grace = Self::new(timing).grace;
+    }
+
     fn look(&mut self, fact: &Fact, world: &State) -> Result<(), String> {
         self.applied.resize(world.machines.len(), VecDeque::new());
         match &fact.what {

@@ -50,6 +50,10 @@ impl Invariant for OneOwner {
         "R13, R36, R38"
     }
 
+    fn allow(&mut self, timing: &Timing) {
+        Self { grace: self.grace, jump: self.jump, .. } = Self::new(timing);
+    }
+
     fn look(&mut self, fact: &Fact, _: &State) -> Result<(), String> {
         match &fact.what {
             What::Started { which, .. } => self.runs.entry(which.clone()).or_default().push(fact.machine),

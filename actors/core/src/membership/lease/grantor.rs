@@ -314,10 +314,16 @@ impl Grantor {
         }
     }
 
+    /// When the next server is to be judged, if nothing more is heard.
+    #[must_use]
+    pub fn next_judgement(&self) -> Option<Timestamp> {
+        self.judgements().map(|(_, due)| due).min()
+    }
+
     /// R4, R9: who was granted nothing for the whole takeover wait has stopped by itself. One that has
     /// fencing devices is fenced instead (R36), as soon as its lease has run out and it is silent: a
     /// node that restarts within its lease is not shot.
-    fn judge(&mut self, now: Timestamp) -> Vec<GrantorAction> {
+    fn judgements(&self) -> impl Iterator<Item = (&ServerName, Timestamp)> {
         let mut grace = self.timing.takeover_wait() - self.timing.lease;
         if planted::is(Planted::NoBudget) {
             grace -= self.timing.guard_budget;
@@ -325,16 +331,13 @@ impl Grantor {
         if planted::is(Planted::NoMargin) {
             grace -= self.timing.clock_margin;
         }
-        let (fences, silent) = (&self.fences, &self.silent);
-        let Some(leading) = &mut self.leading else { return Vec::new() };
-        let mut judged = Vec::new();
-        for (server, slot) in &mut leading.table {
-            let guarded = fences.guarded.contains(server);
-            let due = if !guarded {
+        let (fences, table) = (&self.fences, self.leading.iter().flat_map(|leading| &leading.table));
+        table.filter(|(_, slot)| slot.judged != Some(Judged::Proposed)).filter_map(move |(server, slot)| {
+            let due = if !fences.guarded.contains(server) {
                 slot.until + grace
             } else if fences.suspended || fences.withheld.contains(server) {
-                continue;
-            } else if silent.contains(server) && fences.taking_part.contains(server) {
+                return None;
+            } else if self.silent.contains(server) && fences.taking_part.contains(server) {
                 slot.until
             } else if slot.heard.is_none() {
                 // It may still be booting, with all others, after a power failure.
@@ -342,9 +345,17 @@ impl Grantor {
             } else {
                 slot.until + grace
             };
-            if slot.judged == Some(Judged::Proposed) || now < due {
-                continue;
-            }
+            Some((server, due))
+        })
+    }
+
+    fn judge(&mut self, now: Timestamp) -> Vec<GrantorAction> {
+        let due = self.judgements().filter(|(_, due)| now >= *due);
+        let due: BTreeSet<ServerName> = due.map(|(server, _)| server.clone()).collect();
+        let Some(leading) = &mut self.leading else { return Vec::new() };
+        let mut judged = Vec::new();
+        for (server, slot) in leading.table.iter_mut().filter(|(server, _)| due.contains(*server)) {
+            let guarded = self.fences.guarded.contains(server);
             slot.judged = Some(Judged::Proposed); // in the same step: withheld before it is proposed
             let (server, incarnation) = (server.clone(), slot.incarnation);
             let silent = now.since(slot.heard.unwrap_or(slot.entered));

@@ -2,11 +2,12 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use super::{Grant, Request};
+use super::{BEATS_A_ROUND, Grant, Request};
 use crate::{
     ids::Incarnation,
     planted::{self, Planted},
     time::Timestamp,
+    timing::Timing,
 };
 
 /// Requests whose answer may still come. Older ones would end in the past anyway.
@@ -74,6 +75,14 @@ impl Holder {
     #[must_use]
     pub fn holds(&self, now: Timestamp) -> bool {
         self.end.is_some_and(|end| now < end)
+    }
+
+    /// Whether a request now would only be answered as the one at the beat before was: the leader has had no round
+    /// since (R1).
+    #[must_use]
+    pub fn is_fresh(&self, timing: &Timing, now: Timestamp) -> bool {
+        let just_now = self.answered.is_some_and(|at| now.since(at) < timing.beat * 3 / 2);
+        just_now && self.end.is_some_and(|end| now + timing.lease < end + timing.beat * BEATS_A_ROUND)
     }
 
     /// Takes one event.

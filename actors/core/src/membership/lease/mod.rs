@@ -21,6 +21,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::{ids::Incarnation, time::millis};
 
+/// Beats from one round to the next. A round costs a call to every voter; one that is a beat older costs the lease only
+/// that beat (R1).
+pub const BEATS_A_ROUND: u32 = 2;
+
 /// A server asks for its lease to be renewed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Request {

@@ -80,6 +80,26 @@ fn grant(seq: u64, left: u64, barrier: u64) -> HolderEvent {
 }
 
 #[test]
+fn a_lease_is_fresh_until_the_leaders_next_round_and_for_one_beat_only() {
+    for (left, fresh) in [(790, [true, false]), (745, [false, false]), (8000, [true, false])] {
+        let mut holder = holder();
+        let asked = beat(&mut holder, 1000).unwrap();
+        assert!(!holder.is_fresh(&timing(), ms(1000)));
+        holder.on(grant(asked.seq, left, 0), ms(1001));
+        assert_eq!([1050, 1100].map(|at| holder.is_fresh(&timing(), ms(at))), fresh, "{left}");
+    }
+}
+
+#[test]
+fn r9_a_server_is_judged_at_the_moment_that_was_said() {
+    let mut grantor = leading(0);
+    assert_eq!(grantor.next_judgement(), Some(ms(1064)));
+    assert_eq!(grantor.on(GrantorEvent::Tick, ms(1063)), []);
+    assert_eq!(grantor.on(GrantorEvent::Tick, ms(1064)).len(), 1);
+    assert_eq!(grantor.next_judgement(), None);
+}
+
+#[test]
 fn r1_a_lease_is_counted_from_the_round_that_a_quorum_answered() {
     let mut grantor = leading(0);
     assert_eq!(ask(&mut grantor, request(1, 1), 10), None, "no round was answered yet");

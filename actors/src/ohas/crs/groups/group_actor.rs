@@ -168,7 +168,8 @@ impl Actor for GroupActor {
         slot.set(me.clone());
         let follow = [
             Follow::changes(context.lease_turns.subscribe(), me.clone(), || GroupMsg::Registry),
-            Follow::beats(Duration::from_secs(1), me.clone(), || GroupMsg::Tick),
+            // Not in step: there may be thousands.
+            Follow::beats(tokio::time::Instant::now(), Duration::from_secs(1), me.clone(), || GroupMsg::Tick),
         ];
         let resources = life.resources().map(|(name, ..)| name);
         let place = Place::take((&shared.places, &shared.agents), &group, epoch, resources);

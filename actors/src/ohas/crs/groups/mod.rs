@@ -139,7 +139,7 @@ impl Actor for GroupsActor {
             Follow::changes(context.lease_turns.subscribe(), me.clone(), || GroupsMsg::Registry),
             Follow::changes(groups.shared.places.left(), me.clone(), || GroupsMsg::Free),
             // A group whose actor was not started, for whatever reason, is not left at that.
-            Follow::beats(LOOK, me.clone(), || GroupsMsg::Registry),
+            Follow::beats(context.born, LOOK, me.clone(), || GroupsMsg::Registry),
         ];
         look_for_what_was_left(&context, me);
         let mut state = State {

@@ -1,0 +1,68 @@
+//! The end of a server whose lease has run out, as the leader proposes it.
+
+use std::time::Duration;
+
+use ractor::ActorRef;
+use tasuki_core::{
+    ids::{Incarnation, ServerName},
+    membership::fencing::is_guarded,
+    reason::Reason,
+    registry::{Author, Command, Key},
+};
+
+use super::{LeaseMsg, State};
+use crate::propose::propose;
+
+impl State {
+    /// A takeover does not wait for the next beat.
+    pub(super) fn judge_in_time(&self, me: &ActorRef<LeaseMsg>) {
+        let left = self.grantor.next_judgement().map(|due| due.since(self.context.ports.clock.now()));
+        if let Some(left) = left.filter(|left| *left < self.timing.beat) {
+            me.send_after(left, || LeaseMsg::Due);
+        }
+    }
+
+    /// R36: its groups are taken over once a device or an operator has confirmed its end.
+    pub(super) fn request_fence(
+        &self,
+        me: &ActorRef<LeaseMsg>,
+        server: ServerName,
+        incarnation: Incarnation,
+        silent: Duration,
+    ) {
+        let because = format!("no lease request for {} ms", silent.as_millis());
+        let text = format!("{server} sent no lease request for {} ms: it is fenced", silent.as_millis());
+        self.context.tell("fence-requested", format!("server/{server}"), text);
+        let command = Command::RequestFence { server: server.clone(), incarnation, because };
+        self.propose_end(me, server, command, Reason::LeaseRanOut { silent });
+    }
+
+    pub(super) fn judge(
+        &self,
+        me: &ActorRef<LeaseMsg>,
+        server: ServerName,
+        incarnation: Incarnation,
+        silent: Duration,
+    ) {
+        let text = format!("{server} sent no lease request for {} ms: it is gone", silent.as_millis());
+        self.context.tell("server-judged", format!("server/{server}"), text);
+        // One that has fencing devices is judged only by what it said itself.
+        let command = if is_guarded(&self.context.state(), &server) {
+            Command::ServerStopped { server: server.clone(), incarnation }
+        } else {
+            Command::ServerGone { server: server.clone(), incarnation }
+        };
+        self.propose_end(me, server, command, Reason::LeaseRanOut { silent });
+    }
+
+    fn propose_end(&self, me: &ActorRef<LeaseMsg>, server: ServerName, command: Command, reason: Reason) {
+        let (context, me) = (self.context.clone(), me.clone());
+        let key = Key::Presence(server.clone());
+        let read = vec![(key.clone(), context.state().revision_of(&key))];
+        tokio::spawn(async move {
+            let author = Author::Leader(context.me().clone());
+            let outcome = propose(&context, author, command, Some(reason), read).await.map(|_| ());
+            let _ = me.cast(LeaseMsg::Judged(server, outcome));
+        });
+    }
+}
