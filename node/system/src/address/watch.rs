@@ -48,26 +48,27 @@ pub struct WatchOptions {
     /// How long the owner is new: it announces often, and answers a conflict by announcing instead
     /// of dropping. Two leases for an address just acquired, zero for one that was adopted.
     pub settle: Duration,
+    /// Whether a lost server's kernel still answers for it is yet to be found out.
+    pub asks: bool,
 }
 
 impl WatchOptions {
     /// For an address just acquired.
     #[must_use]
     pub fn acquired(two_leases: Duration) -> Self {
-        Self { settle: two_leases }
+        Self { settle: two_leases, asks: false }
     }
 
-    /// For an address that a lost server's kernel still answers for: the clients are told again and
-    /// again where it is now, for as long as somebody may take to look after that server.
+    /// For one that was taken from a lost server without asking who has it.
     #[must_use]
-    pub fn contested(two_leases: Duration) -> Self {
-        Self { settle: two_leases.max(CONTESTED) }
+    pub fn taken_over(two_leases: Duration) -> Self {
+        Self { settle: two_leases, asks: true }
     }
 
     /// For an address that this server has had for a while.
     #[must_use]
     pub fn adopted() -> Self {
-        Self { settle: Duration::ZERO }
+        Self { settle: Duration::ZERO, asks: false }
     }
 }
 
@@ -160,6 +161,9 @@ impl Watcher {
     /// Until the address is lost.
     async fn run(mut self, mut network: Network) -> Loss {
         let mut step = self.check(&mut network).await;
+        if self.options.asks && step.is_ok() {
+            self.ask_for_the_lost().await;
+        }
         loop {
             if let Err(loss) = step {
                 tracing::warn!("{loss}");
@@ -186,6 +190,17 @@ impl Watcher {
                     Ok(())
                 }
             };
+        }
+    }
+
+    /// A lost server's kernel answers for the address as long as nobody has taken it off. The clients are then told again
+    /// and again where it is now, for as long as somebody may take to look after that server (R36, R39).
+    async fn ask_for_the_lost(&mut self) {
+        self.announce();
+        if let Err(error @ AddressError::Duplicate { .. }) = probe_duplicate(&self.held).await {
+            tracing::warn!(%error, "taken over from a server that is lost all the same");
+            self.options.settle = self.options.settle.max(CONTESTED);
+            self.announce_anew();
         }
     }
 

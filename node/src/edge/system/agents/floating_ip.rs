@@ -99,18 +99,10 @@ impl Addresses {
         order: &ResourceOrder,
         held: HeldAddress,
     ) -> Result<oneshot::Receiver<String>, Untaken> {
-        let contested = match address::probe_duplicate(&held).await {
-            // A lost server's kernel answers for the address as long as nobody has taken it off: the
-            // clients are told where it is now (R36, R39).
-            Err(error @ AddressError::Duplicate { .. }) if order.after_loss => {
-                tracing::warn!(group = %order.group, %error, "taken over from a server that is lost all the same");
-                true
-            }
-            probed => {
-                probed?;
-                false
-            }
-        };
+        // From a lost server it is taken whoever answers, so clients do not wait for that.
+        if !order.after_loss {
+            address::probe_duplicate(&held).await?;
+        }
         let (group, resource) = (&order.group, &order.resource);
         self.records.write(group, resource, order.epoch, held.clone())?;
         if let Err(error) = address::acquire(&held) {
@@ -119,8 +111,8 @@ impl Addresses {
             return Err(error.into());
         }
         let two_leases = *self.two_leases.lock().unwrap_or_else(PoisonError::into_inner);
-        let options = match contested {
-            true => WatchOptions::contested(two_leases),
+        let options = match order.after_loss {
+            true => WatchOptions::taken_over(two_leases),
             false => WatchOptions::acquired(two_leases),
         };
         Ok(self.watch(order, &held, options))
