@@ -18,7 +18,7 @@ PAINT = """() => new Promise((done) => {
   if (seen()) return give();
   new PerformanceObserver(() => { if (seen()) give(); }).observe({ type: "paint", buffered: true });
 })"""
-# The first row of the groups notes when it is drawn, which is after the top of the page.
+# The first row of the groups notes when it is drawn.
 MARK = """new MutationObserver((_, marking) => {
   const row = document.querySelector("#where tbody th");
   if (!row) return;
@@ -29,24 +29,29 @@ ROW = """() => new Promise((done) => {
   new PerformanceObserver((list) => done(list.getEntries()[0].renderTime)).observe({ type: "element", buffered: true });
 })"""
 LOADS = 15
-SOON = 100  # milliseconds
 
 
 def paints(page, address, has_groups):
-    """How soon a page is seen, how long its server took, how long the browser computed, and when there were groups: at
-    best, and mostly."""
-    ticks = page.context.new_cdp_session(page)
-    # Not by the clock on the wall: others may have the processor.
-    ticks.send("Performance.enable", {"timeDomain": "threadTicks"})
+    """How soon a page is seen, how long its server took, and when there were groups: at best, and mostly."""
     seen = []
     for _ in range(LOADS):
         page.goto(address)
+        page.wait_for_timeout(200)  # to ask the browser meanwhile would keep it from drawing
         painted, answered, others = page.evaluate(PAINT)
         assert not others, f"{address} is not seen before {others} are there"
-        metrics = {one["name"]: one["value"] for one in ticks.send("Performance.getMetrics")["metrics"]}
         rows = [page.evaluate(ROW)] if has_groups else []
-        seen.append((painted, answered, metrics["TaskDuration"] * 1000, *rows))
+        seen.append((painted, answered, *rows))
     return [(min(all), statistics.median(all)) for all in zip(*seen)]
+
+
+def comes_back_to_the_last_group(page):
+    """What is left out of the first picture is there after it, and where it was left."""
+    last = page.locator("#where tbody th a").last
+    last.click()
+    page.wait_for_url("**/group/*")
+    page.go_back()
+    expect(last).to_be_in_viewport()
+    expect(page.locator("#lately")).to_be_visible()
 
 
 def main():
@@ -66,13 +71,12 @@ def main():
             fits(page, path)
             say(f"{path}: {size / 1024:.0f} KiB, answered in {answered:.0f} ms, first paint after {painted:.0f} ms")
         page.add_init_script(MARK)
-        names = ["first paint", "the server had it for", "the browser computed", "the first group was seen after"]
+        names = ["first paint", "the server had it for", "the first group was seen after"]
         for what, path in [("a page with four lines", "/login/none"), ("all groups", "/")]:
             figures = paints(page, base + path, path == "/")
             for name, (least, mostly) in zip(names, figures):
                 say(f"{what}: {name} {least:.0f} ms at best, mostly {mostly:.0f} ms")
-        _, (answered, _), (computed, _), _ = figures
-        assert answered + computed < SOON, "the page is seen too late, however idle the machine is"
+        comes_back_to_the_last_group(page)
         page.screenshot(path=folder / "many.png", full_page=True)
         browser.close()
     say("all was seen")

@@ -47,6 +47,7 @@ localise(document.querySelectorAll("time"));
     const focus = reachable().indexOf(document.activeElement);
     const unfolded = () => [...element.querySelectorAll("details")];
     const open = unfolded().map((details) => details.open);
+    delete element.dataset.long; // only the first picture does without its end
     element.innerHTML = data.slice(end + 1); // made and escaped by the server
     element.dataset.v = version;
     localise(element.querySelectorAll("time"));

@@ -16,6 +16,8 @@ use crate::{
 
 /// The changes that are shown here; the page of events has more.
 const LATELY: usize = 10;
+/// So many groups fill a screen.
+const IN_SIGHT: usize = 10;
 
 pub fn page(seen: &Seen<'_>) -> Result<Page, AppError> {
     let lately = events::changes(seen, "", LATELY)?;
@@ -44,6 +46,7 @@ fn places(seen: &Seen<'_>) -> Markup {
         let takes_groups = server.state == ServerState::Up && !server.silent && !server.standby;
         takes_groups && config.is_some_and(|config| config.value.servers.contains(&server.name))
     };
+    let (first, rest) = seen.status.groups.split_at(seen.status.groups.len().min(IN_SIGHT));
     html! {
         h2 { "Servers and groups" }
         ul.servers {
@@ -64,7 +67,7 @@ fn places(seen: &Seen<'_>) -> Markup {
                     th scope="col" { "Because" }
                     @if seen.may_act() { th scope="col" { "Actions" } }
                 } }
-                tbody { @for group in &seen.status.groups {
+                @for groups in [first, rest].into_iter().filter(|groups| !groups.is_empty()) { tbody { @for group in groups {
                     tr {
                         th scope="row" { (group_link(&group.name)) }
                         td data-label="State" { (group_state(group.state)) }
@@ -81,7 +84,7 @@ fn places(seen: &Seen<'_>) -> Markup {
                             td { (group_deeds(seen, &group.name, group.server.is_some())) }
                         }
                     }
-                } }
+                } } }
             }
         }
     }

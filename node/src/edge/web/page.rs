@@ -147,8 +147,7 @@ pub struct Part {
     pub content: Markup,
 }
 
-/// A part with more text than this is seen a moment after the top of its page: most of its rows are out of sight anyway, and
-/// how all is should not wait until the browser has drawn them.
+/// Of a part with more text than this most is out of sight, and the first picture does not wait for that: see the style.
 const LONG: usize = 8 << 10;
 
 /// A page's own parts; the top is added to all.
