@@ -6,7 +6,7 @@ use ractor::{ActorRef, Message};
 use tokio::{
     sync::{broadcast, watch},
     task::JoinHandle,
-    time::{Instant, sleep_until},
+    time::{Instant, sleep, sleep_until},
 };
 
 /// A task that ends with its owner.
@@ -75,15 +75,18 @@ impl Follow {
         actor: ActorRef<M>,
         make: impl Fn() -> M + Send + 'static,
     ) -> Self {
-        let every = every.max(Duration::from_millis(1));
         Self::task(async move {
             while actor.cast(make()).is_ok() {
-                let now = Instant::now();
-                let begun = u64::try_from((now - origin).as_nanos() % every.as_nanos()).unwrap_or(0);
-                sleep_until(now + every - Duration::from_nanos(begun)).await;
+                sleep(until_beat(origin, every)).await;
             }
         })
     }
+}
+
+/// How long until the next of the beats that are counted from `origin`.
+pub fn until_beat(origin: Instant, every: Duration) -> Duration {
+    let every = every.max(Duration::from_millis(1));
+    every - Duration::from_nanos(u64::try_from(origin.elapsed().as_nanos() % every.as_nanos()).unwrap_or(0))
 }
 
 /// Tells an actor once that a time has come, which may be set anew as often as need be. It goes with its owner.
@@ -125,7 +128,7 @@ impl Alarm {
 #[cfg(test)]
 mod tests {
     use ractor::{Actor, ActorProcessingErr};
-    use tokio::{sync::mpsc, time::sleep};
+    use tokio::sync::mpsc;
 
     use super::*;
     use crate::mock;

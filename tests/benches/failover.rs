@@ -247,6 +247,7 @@ fn faults(cluster: &Cluster, rounds: u64) -> io::Result<()> {
         let (mut all, mut overlap, mut broken) = (Vec::new(), Duration::ZERO, 0);
         let (mut held, mut healed) = (None, Duration::ZERO);
         for _ in 0..rounds {
+            cluster.await_settled_times();
             events.clear();
             match cluster.suffer(fault) {
                 Ok(round) => {

@@ -30,7 +30,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use tasuki_core::membership::knob::LEAST;
+use tasuki_core::{membership::knob::LEAST, timing::Timing};
 use tasuki_proto::v1 as wire;
 
 pub use self::make::{Groups, Make, Version, program, programs};
@@ -437,8 +437,15 @@ impl Cluster {
         while self.make.automatic && self.detect()? > LEAST && began.elapsed() < LIMIT {
             std::thread::sleep(self.make.detect);
         }
-        std::thread::sleep(self.make.detect * 2); // for so long the times of before count too
+        self.await_settled_times();
         self.detect()
+    }
+
+    /// After a change of the times, and after its own start, a node waits by the earlier ones for a while.
+    pub fn await_settled_times(&self) {
+        if self.make.automatic {
+            std::thread::sleep(Timing::from_detect(self.make.detect).takeover_wait() * 2);
+        }
     }
 
     /// Moves the group, and waits until it is there.

@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use tasuki_core::{registry::State, timing::Timing};
+use tasuki_core::{
+    registry::{Command, State},
+    timing::Timing,
+};
 use tasuki_sim::twin::{Twin, config, servers};
 use tokio::time::{Instant, sleep};
 
@@ -100,4 +103,25 @@ async fn a_calm_server_asks_once_a_round_over_one_network_and_loses_nothing_with
         assert!(healed.len() == 6 && healed.iter().all(|what| what.starts_with("path-normal")), "{healed:?}");
     }
     assert_eq!(detect(&twin.newest()), LEAST);
+}
+
+/// Whenever the leader is cut off after the change: some lease of the old length may have just been granted.
+#[tokio::test(start_paused = true)]
+async fn r9_a_new_leader_waits_for_leases_from_before_detect_was_lowered() {
+    for (after, restarts) in [(20, false), (20, true), (700, false), (4100, false)] {
+        let twin = Twin::form(config(3, Duration::from_secs(2))).await;
+        twin.until_whole().await;
+        let leader = twin.leader().unwrap();
+        twin.until_online("web", std::slice::from_ref(&leader)).await;
+        twin.command(&leader, Command::SetConfig { config: config(3, Duration::from_secs(1)) }).await;
+        sleep(Duration::from_millis(after)).await;
+        twin.isolate(std::slice::from_ref(&leader));
+        for server in twin.others(&leader).iter().filter(|_| restarts) {
+            twin.kill_node(server).await;
+            twin.boot(server).await;
+        }
+        twin.until_online("web", &twin.others(&leader)).await;
+        sleep(Duration::from_secs(2)).await;
+        twin.assert_one_owner_at_a_time();
+    }
 }

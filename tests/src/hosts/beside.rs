@@ -60,6 +60,7 @@ fn serve(lab: &Lab, server: usize, advert: Duration) -> io::Result<[Child; 2]> {
     fs::write(file("conf"), config)?;
     let mut service = lab.command(server, program()?)?;
     service.args(["__demo-http", "--listen", "0.0.0.0:8080"]).env("TASUKI_SERVER", SERVERS[server]);
+    service.env("TASUKI_EPOCH", "1");
     let mut daemon = lab.command(server, "keepalived")?;
     daemon.args(["--dont-fork", "--vrrp", "--no-syslog", "-f"]).arg(file("conf"));
     daemon.arg("-p").arg(file("pid")).arg("-r").arg(file("vrrp"));

@@ -62,6 +62,7 @@ pub fn measure(servers: usize, rounds: u64) -> io::Result<Size> {
     let bare = beside::bare_beats(cluster.lab(), Timing::automatic(detect, Duration::ZERO).beat, 60)?;
     let mut outages = Vec::new();
     for _ in 0..rounds {
+        cluster.await_settled_times();
         let round = cluster.suffer(Fault::PowerLost { leads: false })?;
         eprintln!("{servers} servers: {round}");
         outages.push(round.outage);

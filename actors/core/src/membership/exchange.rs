@@ -84,6 +84,18 @@ pub fn overdue(timing: &Timing) -> Duration {
     timing.beat * BEATS_A_ROUND + timing.beat / 2
 }
 
+/// How long until the next beat of a server whose lease `ends` then: about a beat, and in step with the leader's rounds, a
+/// little behind them. Its lease is then as fresh as it can be, and all requests wake the leader together.
+#[must_use]
+pub fn until_next_beat(ends: Timestamp, timing: &Timing, now: Timestamp) -> Duration {
+    let (beat, little) = (timing.beat, timing.beat / 8);
+    let since_round = (now + timing.lease).since(ends);
+    // Half a beat is what one has that is in step.
+    let phase = (since_round + beat / 2 - little).as_nanos() % beat.as_nanos().max(1);
+    let wait = beat * 3 / 2 - Duration::from_nanos(u64::try_from(phase).unwrap_or(0));
+    wait.clamp(beat - little, beat + little)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -114,6 +126,19 @@ mod tests {
         assert_eq!(lost_at(5000, 5125), (1, at(5250)));
         assert_eq!(lost_at(5300, 5300), (1, at(5500)), "beats without grants come at every beat");
         assert_eq!(lost_at(3000, 5125), (1, at(4600)), "what was lost before is not excused");
+    }
+
+    #[test]
+    fn beats_fall_in_step_with_the_rounds_and_none_is_far_off_meanwhile() {
+        for first in 1000..1100 {
+            let mut now = at(first);
+            for _ in 0..5 {
+                let wait = until_next_beat(at(1400), &timing(), now);
+                assert!((43..=56).contains(&wait.as_millis()), "{wait:?}");
+                now = now + wait;
+            }
+            assert_eq!(now.0 % at(50).0, 6_250_000, "{first}");
+        }
     }
 
     #[test]

@@ -83,6 +83,12 @@ pub fn room(detect: Duration) -> Duration {
     timing.lease.saturating_sub(timing.beat * 3)
 }
 
+/// From which value it is lowered to this one.
+#[must_use]
+pub fn above(detect: Duration) -> Option<Duration> {
+    values().find(|value| *value > detect)
+}
+
 fn values() -> impl DoubleEndedIterator<Item = Duration> {
     VALUES.into_iter().map(Duration::from_millis)
 }

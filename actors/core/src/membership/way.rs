@@ -12,6 +12,12 @@ const MISSES: u32 = 3;
 /// Where datagrams are not answered, they are tried again after so many times the patience.
 const AGAIN: u32 = 20;
 
+/// For how long after a call signs may be datagrams. Calls that fail do no harm until entries wait for them.
+#[must_use]
+pub fn between_calls(lease: Duration, entries_wait: bool) -> Duration {
+    if entries_wait { lease } else { lease * 10 }
+}
+
 /// What became of a sign of life.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WayEvent {

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use tasuki_core::{
     config::HeartbeatPath,
     ids::{NetworkName, ServerName},
-    membership::way::{Way, WayEvent},
+    membership::way::{self, Way, WayEvent},
     time::Timestamp,
 };
 use tokio::sync::oneshot;
@@ -31,7 +31,7 @@ pub struct Signs {
 
 /// Members without a vote are told the same again once in so many leases: what a leader costs must not grow with those
 /// who only listen.
-const LISTENERS: u32 = 5;
+const LISTENERS: u32 = 25;
 
 #[derive(Default)]
 struct Known {
@@ -90,6 +90,11 @@ impl ByDatagram {
         self.votes(to) || !self.0.signs.known().listeners.get(to).is_some_and(same)
     }
 
+    fn has_entries_under_way(&self) -> bool {
+        let status = self.0.raft_status.borrow();
+        status.applied < status.last_log
+    }
+
     fn votes(&self, member: &ServerName) -> bool {
         self.0.raft_status.borrow().voters.contains(member)
     }
@@ -121,7 +126,7 @@ impl PeerTransport for ByDatagram {
             return Err(PeerError::Refused("it has no vote, and was told the same lately".to_owned()));
         }
         let way = self.0.signs.known().ways.get(&to.server).copied().unwrap_or_default();
-        if way.takes_datagrams(timing.lease, now) {
+        if way.takes_datagrams(way::between_calls(timing.lease, self.has_entries_under_way()), now) {
             let answer = self.send(&to.server, &body, timing.beat / 2).await;
             let event = if answer.is_some() { WayEvent::Answered } else { WayEvent::Unanswered };
             self.note(&to.server, event, timing.lease);
@@ -173,10 +178,10 @@ mod tests {
             beats.filter(call).count()
         };
         assert_eq!(told(b"so far", 0..10, false), 10, "it does not answer");
-        assert_eq!(told(b"so far", 10..171, true), 3, "at once, and once in five leases");
-        assert_eq!(told(b"further", 171..180, true), 1);
+        assert_eq!(told(b"so far", 10..811, true), 3, "at once, and once in 25 leases");
+        assert_eq!(told(b"further", 811..820, true), 1);
         votes(&context, &["kiki", "lala"]);
-        assert_eq!(told(b"further", 180..200, true), 20);
+        assert_eq!(told(b"further", 820..840, true), 20);
     }
 
     #[tokio::test(start_paused = true)]

@@ -27,7 +27,7 @@ use tasuki_core::{
             Request,
         },
         respite::Respites,
-        times::{Times, not_followed},
+        times::{self, Times, not_followed},
         view::{GossipState, PeerView},
     },
     planted::{self, Planted},
@@ -42,7 +42,7 @@ use super::{
 };
 use crate::{
     context::{Context, Leading},
-    follow::Follow,
+    follow::{Alarm, Follow, until_beat},
     said::RegistryError,
     supervise::Slot,
 };
@@ -95,6 +95,8 @@ pub struct State {
     times: Times,
     /// Every node has started since they were changed.
     followed: bool,
+    /// What the registry says of those before.
+    earlier: Option<Timing>,
     /// What follows from them now.
     timing: Timing,
     rounds: Arc<tokio::sync::Semaphore>,
@@ -110,7 +112,8 @@ pub struct State {
     heard: BTreeSet<ServerName>,
     /// The request of this beat, for whom.
     ask: Option<(ServerName, Request)>,
-    follow: [Follow; 3],
+    next_beat: Alarm,
+    _follow: [Follow; 2],
 }
 
 /// Rounds under way at once: a slow one must not keep the next from starting.
@@ -133,7 +136,6 @@ impl Actor for LeaseActor {
         let timing = context.timing();
         context.set_present_timing(timing.clone());
         let follow = [
-            Follow::beats(context.born, timing.beat, me.clone(), || LeaseMsg::Beat),
             Follow::changes(context.registry.subscribe(), me.clone(), || LeaseMsg::Registry),
             Follow::changes(context.applied.subscribe(), me.clone(), || LeaseMsg::Applied),
         ];
@@ -149,6 +151,7 @@ impl Actor for LeaseActor {
             knob,
             times: Times::new(timing.clone()),
             followed: true,
+            earlier: None,
             timing,
             rounds,
             last_round: Timestamp(0),
@@ -158,8 +161,10 @@ impl Actor for LeaseActor {
             asked: BTreeMap::new(),
             heard: BTreeSet::new(),
             ask: None,
-            follow,
+            next_beat: Alarm::of(me.clone(), || LeaseMsg::Beat),
+            _follow: follow,
         };
+        state.next_beat.set(Some(Duration::ZERO));
         state.registry_changed(&me);
         state.applied_changed(&me); // an idle log may not move for long: a grant must not wait for it
         Ok(state)
@@ -248,7 +253,7 @@ impl State {
     fn beat(&mut self, me: &ActorRef<LeaseMsg>) {
         self.context.ports.guard.alive(Watched::Sync);
         self.context.sync_moved.store(self.context.ports.clock.now().0, Ordering::Relaxed);
-        self.keep_time(me);
+        self.keep_time();
         self.ask_and_beat(me);
         self.round(me);
         let silent = self.silent();
@@ -270,9 +275,14 @@ impl State {
         self.sparing = exchange::counts(&self.timing, voters, self.context.state().level());
         let now = self.context.ports.clock.now();
         let last = leader.as_ref().and_then(|leader| self.links.exchange(leader));
-        if !(last.is_some_and(|last| last.stands(&self.timing, now))
-            && self.holder.is_fresh(&self.timing, now))
-        {
+        let stands = last.is_some_and(|last| last.stands(&self.timing, now));
+        self.next_beat.set(Some(
+            match self.holder.end().filter(|_| self.sparing && self.grantor.term().is_none()) {
+                Some(end) => exchange::until_next_beat(end, &self.timing, now),
+                None => until_beat(self.context.born, self.timing.beat),
+            },
+        ));
+        if !(stands && self.holder.is_fresh(&self.timing, now)) {
             let healthy = self.context.healthy.load(Ordering::Relaxed);
             let patience = self.timing.path_late.max(exchange::overdue(&self.timing));
             self.hold(me, HolderEvent::Beat { healthy, patience });
@@ -290,15 +300,16 @@ impl State {
     }
 
     /// The times may have changed, or a change may be over.
-    fn keep_time(&mut self, me: &ActorRef<LeaseMsg>) {
-        let timing = self.times.present(self.followed, self.context.ports.clock.now());
+    fn keep_time(&mut self) {
+        let present = self.times.present(self.followed, self.context.ports.clock.now());
+        let timing = present.timing.clone();
+        self.grantor.set_times(present);
         if timing == self.timing {
             return;
         }
-        if timing.beat != self.timing.beat {
-            self.follow[0] = Follow::beats(self.context.born, timing.beat, me.clone(), || LeaseMsg::Beat);
+        if timing.beat < self.timing.beat {
+            self.next_beat.set(Some(Duration::ZERO));
         }
-        self.grantor.set_timing(timing.clone());
         self.context.set_present_timing(timing.clone());
         self.timing = timing;
     }
@@ -327,6 +338,10 @@ impl State {
         let registry = self.context.state();
         let (configured, now) = (self.context.timing(), self.context.ports.clock.now());
         self.times.set(&configured, now);
+        let earlier = times::before(&registry);
+        if std::mem::replace(&mut self.earlier, earlier.clone()) != earlier {
+            earlier.into_iter().for_each(|before| self.times.wait_for(before, now));
+        }
         let before = not_followed(&registry);
         let followed = before.is_none();
         if std::mem::replace(&mut self.followed, followed)
@@ -334,7 +349,7 @@ impl State {
         {
             self.times.remember(before, now); // it may have been changed before this node's start
         }
-        self.keep_time(me);
+        self.keep_time();
         self.note_respites(&registry, now);
         let up = registry.servers.iter().filter_map(|(name, server)| {
             let presence = &server.presence.as_ref()?.value;

@@ -25,7 +25,7 @@ use super::{
 };
 use crate::{
     context::Context,
-    follow::Follow,
+    follow::{Alarm, Follow, until_beat},
     ohas::registry::{raft_node::RaftNode, register},
     ports::RegisterError,
     supervise::Slot,
@@ -36,6 +36,8 @@ use crate::{
 pub enum VoteMsg {
     /// Time to look.
     Beat,
+    /// The voters may have changed.
+    Voters,
     /// What became of a claim.
     Claimed(Outcome),
     /// What the record says, asked when the node starts.
@@ -55,7 +57,9 @@ pub struct State {
     busy: bool,
     /// The next claim not before.
     again: Timestamp,
-    _follow: Follow,
+    /// Only one of two voters looks at every beat.
+    next_look: Alarm,
+    _follow: [Follow; 2],
 }
 
 struct Exchanges {
@@ -79,7 +83,12 @@ impl Actor for VoteActor {
         me: ActorRef<VoteMsg>,
         (context, lease): Self::Arguments,
     ) -> Result<State, ActorProcessingErr> {
-        let follow = Follow::beats(context.born, context.timing().beat, me, || VoteMsg::Beat);
+        let follow = [
+            Follow::changes(context.raft.subscribe(), me.clone(), || VoteMsg::Voters),
+            Follow::changes(context.raft_status.subscribe(), me.clone(), || VoteMsg::Voters),
+        ];
+        let next_look = Alarm::of(me, || VoteMsg::Beat);
+        next_look.set(Some(Duration::ZERO));
         let again = context.ports.clock.now();
         Ok(State {
             context,
@@ -88,6 +97,7 @@ impl Actor for VoteActor {
             named: Named::new(again),
             busy: false,
             again,
+            next_look,
             _follow: follow,
         })
     }
@@ -99,7 +109,8 @@ impl Actor for VoteActor {
         state: &mut State,
     ) -> Result<(), ActorProcessingErr> {
         match message {
-            VoteMsg::Beat => state.look(&me),
+            VoteMsg::Voters if state.other.is_some() => {}
+            VoteMsg::Beat | VoteMsg::Voters => state.look(&me),
             VoteMsg::Claimed(outcome) => state.claimed(outcome),
             VoteMsg::Named(answer) => {
                 state.named.answered(&state.context, answer);
@@ -112,11 +123,13 @@ impl Actor for VoteActor {
 
 impl State {
     fn look(&mut self, me: &ActorRef<VoteMsg>) {
+        self.next_look.set(Some(until_beat(self.context.born, self.context.present_timing().beat)));
         let Some(raft) = self.context.raft.borrow().clone() else { return };
         let registry = self.context.state();
         let lineage = registry.lineage.clone().unwrap_or_else(|| self.context.options.lineage.clone());
         let Some((own, other)) = pair(&raft, lineage) else {
             self.other = None;
+            self.next_look.set(None);
             self.waits(None);
             return;
         };

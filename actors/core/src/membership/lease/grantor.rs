@@ -8,7 +8,7 @@ use std::{
 use super::{Grant, Request};
 use crate::{
     ids::{Incarnation, ServerName, Term},
-    membership::{fencing::Fences, knob::Late},
+    membership::{fencing::Fences, knob::Late, times::Present},
     planted::{self, Planted},
     time::Timestamp,
     timing::Timing,
@@ -99,7 +99,7 @@ pub enum GrantorAction {
 /// ```
 #[derive(Clone, Debug)]
 pub struct Grantor {
-    timing: Timing,
+    times: Present,
     members: BTreeMap<ServerName, Incarnation>,
     fences: Fences,
     silent: BTreeSet<ServerName>,
@@ -144,7 +144,7 @@ impl Grantor {
     #[must_use]
     pub fn new(timing: Timing) -> Self {
         Self {
-            timing,
+            times: Present::settled(timing),
             members: BTreeMap::new(),
             fences: Fences::default(),
             silent: BTreeSet::new(),
@@ -155,8 +155,12 @@ impl Grantor {
     }
 
     /// New times, from a new configuration.
-    pub fn set_timing(&mut self, timing: Timing) {
-        self.timing = timing;
+    pub fn set_times(&mut self, times: Present) {
+        // The leader before may have known of longer leases first.
+        let longer = times.waited.lease.saturating_sub(self.times.waited.lease);
+        let slots = self.leading.iter_mut().flat_map(|leading| leading.table.values_mut());
+        slots.filter(|slot| slot.heard.is_none()).for_each(|slot| slot.until = slot.until + longer);
+        self.times = times;
     }
 
     /// The latest renewal since this was asked last.
@@ -234,7 +238,7 @@ impl Grantor {
 
     /// R2: a server that enters the table, heard or not, may hold a full lease from this moment.
     fn fill_table(&mut self, now: Timestamp) {
-        let lease = self.timing.lease;
+        let lease = self.times.waited.lease;
         let Some(leading) = &mut self.leading else { return };
         leading.table.retain(|server, _| self.members.contains_key(server));
         for (server, incarnation) in &self.members {
@@ -252,7 +256,7 @@ impl Grantor {
 
     /// Who was in the table from the start, and was granted nothing since, has a lease of an older leader.
     fn wait_no_longer(&mut self, sent: Timestamp) {
-        let lease = self.timing.lease;
+        let lease = self.times.waited.lease;
         let Some(leading) = &mut self.leading else { return };
         for slot in leading.table.values_mut() {
             if slot.entered == leading.born && slot.heard.is_none() {
@@ -268,7 +272,7 @@ impl Grantor {
         last_log: u64,
         now: Timestamp,
     ) -> Option<GrantorAction> {
-        let lease = self.timing.lease;
+        let lease = self.times.granted;
         let behind = self.is_behind(request.applied, now);
         self.note_late(&server, request, now);
         let leading = self.leading.as_mut()?;
@@ -308,7 +312,7 @@ impl Grantor {
         let Some(counted) = slot.counted else { return };
         let unapplied = self.committed.iter().find(|(_, index)| *index > request.applied);
         let since = unapplied.map_or(counted, |(at, _)| counted.min(*at));
-        let by = now.since(since).saturating_sub(self.timing.beat * 3);
+        let by = now.since(since).saturating_sub(self.times.timing.beat * 3);
         if !by.is_zero() && self.late.as_ref().is_none_or(|late| late.by < by) {
             self.late = Some(Late { server: server.clone(), by });
         }
@@ -324,12 +328,13 @@ impl Grantor {
     /// fencing devices is fenced instead (R36), as soon as its lease has run out and it is silent: a
     /// node that restarts within its lease is not shot.
     fn judgements(&self) -> impl Iterator<Item = (&ServerName, Timestamp)> {
-        let mut grace = self.timing.takeover_wait() - self.timing.lease;
+        let waited = &self.times.waited;
+        let mut grace = waited.takeover_wait() - waited.lease;
         if planted::is(Planted::NoBudget) {
-            grace -= self.timing.guard_budget;
+            grace -= waited.guard_budget;
         }
         if planted::is(Planted::NoMargin) {
-            grace -= self.timing.clock_margin;
+            grace -= waited.clock_margin;
         }
         let (fences, table) = (&self.fences, self.leading.iter().flat_map(|leading| &leading.table));
         table.filter(|(_, slot)| slot.judged != Some(Judged::Proposed)).filter_map(move |(server, slot)| {
@@ -401,7 +406,7 @@ impl Grantor {
             self.committed.push_back((now, index));
         }
         // The newest entry older than a lease is what everybody must have applied.
-        while self.committed.get(1).is_some_and(|(at, _)| now.since(*at) > self.timing.lease) {
+        while self.committed.get(1).is_some_and(|(at, _)| now.since(*at) > self.times.timing.lease) {
             self.committed.pop_front();
         }
     }
@@ -409,7 +414,7 @@ impl Grantor {
     fn is_behind(&self, applied: u64, now: Timestamp) -> bool {
         self.committed
             .iter()
-            .take_while(|(at, _)| now.since(*at) > self.timing.lease)
+            .take_while(|(at, _)| now.since(*at) > self.times.timing.lease)
             .last()
             .is_some_and(|(_, index)| applied < *index)
     }
