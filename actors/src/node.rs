@@ -11,6 +11,7 @@ use tasuki_core::{
     registry::{Author, Command, Key, State, state::AfterStop},
 };
 use tokio::{
+    runtime::Handle,
     sync::{Mutex, broadcast, mpsc, watch},
     task::JoinHandle,
 };
@@ -73,7 +74,7 @@ pub async fn start_on(
     let (root, ended) = spawned.map_err(|error| cause(&error))?;
     let mut tasks = Vec::new();
     if let Some(incoming) = incoming {
-        let routing = route(context.clone(), parts.sync.clone(), incoming);
+        let routing = route(context.clone(), parts.sync.clone(), incoming, Handle::current());
         tasks.push(match &context.threads.sync {
             Some(sync) => sync.spawn(routing),
             None => tokio::spawn(routing),
@@ -94,8 +95,14 @@ fn cause(error: &SpawnErr) -> String {
     }
 }
 
-/// Hands every datagram to the actor it is for. A task of its own: its receiver outlives actors.
-async fn route(context: Arc<Context>, parts: sync::Parts, mut incoming: mpsc::Receiver<Datagram>) {
+/// Hands every datagram to the actor it is for. A task of its own: its receiver outlives actors. What is for Raft
+/// is answered from its threads, the `registry`'s.
+async fn route(
+    context: Arc<Context>,
+    parts: sync::Parts,
+    mut incoming: mpsc::Receiver<Datagram>,
+    registry: Handle,
+) {
     while let Some(Datagram { from, path, body }) = incoming.recv().await {
         match postcard::from_bytes(&body) {
             Ok(LinkMessage::Beat { seq, echo, ask, standing }) => {
@@ -127,7 +134,7 @@ async fn route(context: Arc<Context>, parts: sync::Parts, mut incoming: mpsc::Re
                 parts.links.beat(&(from, path), seq, echo);
             }
             Ok(LinkMessage::Sign { number, body }) => {
-                tokio::spawn(answer_sign(context.clone(), (from, path), number, body));
+                registry.spawn(answer_sign(context.clone(), (from, path), number, body));
             }
             Ok(LinkMessage::Signed { number, body }) => context.signs.answered(number, body),
             Err(error) => tracing::debug!(%from, %error, "a datagram of another version"),

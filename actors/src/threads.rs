@@ -12,6 +12,8 @@ use tokio::runtime::Handle;
 pub struct Threads {
     /// Beats and leases: nothing here computes for long, or waits.
     pub sync: Option<Handle>,
+    /// What looks whether the others move, and nothing else.
+    pub sync_monitor: Option<Handle>,
     /// What may take its time: groups, resources, volumes, the leader's decisions.
     pub work: Option<Handle>,
     /// Monitors, on the one thread that has helpers look: so a look wakes no other.

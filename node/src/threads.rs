@@ -3,6 +3,7 @@
 //! | runtime | priority | what runs on it |
 //! |---|---|---|
 //! | `sync` | real time, where permitted | beats, leases, the guard's renewals |
+//! | `sync-monitor` | the same | what looks whether `sync` and the groups move |
 //! | `registry` | far ahead of ordinary programs | Raft, and the calls between servers |
 //! | `work` | ahead of ordinary programs | groups, resources, the leader's decisions |
 //! | `looks` | ahead of ordinary programs | monitors, and what has helpers look for them |
@@ -36,8 +37,9 @@ pub struct Runtimes {
     work: Runtime,
     faces: Runtime,
     sync: Handle,
-    /// Dropped, it ends the thread of `sync`.
-    _until: oneshot::Sender<()>,
+    sync_monitor: Handle,
+    /// Dropped, they end the threads of these two.
+    _until: [oneshot::Sender<()>; 2],
 }
 
 /// Where the parts of a node run that are not on the registry's threads.
@@ -45,6 +47,8 @@ pub struct Runtimes {
 pub struct Places {
     /// Beats and leases.
     pub sync: Handle,
+    /// What watches those.
+    pub sync_monitor: Handle,
     /// What may take its time.
     pub work: Handle,
     /// What operators ask for.
@@ -55,7 +59,12 @@ impl Places {
     /// As the actors know them, with the thread that has helpers look.
     #[must_use]
     pub fn of_actors(&self, looks: Handle) -> Threads {
-        Threads { sync: Some(self.sync.clone()), work: Some(self.work.clone()), looks: Some(looks) }
+        Threads {
+            sync: Some(self.sync.clone()),
+            sync_monitor: Some(self.sync_monitor.clone()),
+            work: Some(self.work.clone()),
+            looks: Some(looks),
+        }
     }
 }
 
@@ -66,13 +75,15 @@ impl Runtimes {
     /// When there are no threads to be had.
     pub fn start() -> io::Result<Self> {
         let cores = available_parallelism().map_or(1, usize::from);
-        let (sync, until) = start_sync()?;
+        let (sync, until) = single("sync")?;
+        let (sync_monitor, watches_until) = single("sync-monitor")?;
         Ok(Self {
             registry: pool("registry", REGISTRY, in_time)?,
             work: pool("work", WORK_AT_LEAST.max(cores * 2), ahead)?,
             faces: pool("faces", FACES, || {})?,
             sync,
-            _until: until,
+            sync_monitor,
+            _until: [until, watches_until],
         })
     }
 
@@ -80,6 +91,7 @@ impl Runtimes {
     pub fn run<F: Future>(self, node: impl FnOnce(Places) -> F) -> F::Output {
         let places = Places {
             sync: self.sync.clone(),
+            sync_monitor: self.sync_monitor.clone(),
             work: self.work.handle().clone(),
             faces: self.faces.handle().clone(),
         };
@@ -103,16 +115,16 @@ fn pool(name: &str, threads: usize, as_it_starts: fn()) -> io::Result<Runtime> {
 
 /// One thread of its own. It may have real-time priority, because it computes little and shares no lock
 /// on which anybody spins (the store's threads do).
-fn start_sync() -> io::Result<(Handle, oneshot::Sender<()>)> {
+fn single(name: &'static str) -> io::Result<(Handle, oneshot::Sender<()>)> {
     let runtime = Builder::new_current_thread().enable_all().build()?;
     let handle = runtime.handle().clone();
     let (until, ended) = oneshot::channel();
-    thread::Builder::new().name("sync".to_owned()).spawn(move || {
+    thread::Builder::new().name(name.to_owned()).spawn(move || {
         let real_time = scheduling::watcher_in_time();
         if !real_time {
             scheduling::thread_in_time();
         }
-        tracing::debug!(real_time, "leases have a thread of their own");
+        tracing::debug!(real_time, "{name} has a thread of its own");
         let _either_way = runtime.block_on(ended);
     })?;
     Ok((handle, until))

@@ -8,6 +8,7 @@ from playwright.sync_api import Error, expect
 PHONE = {"width": 360, "height": 740}
 DESK = {"width": 1440, "height": 900}
 QUIET = [
+    "--disable-gpu",  # machines that run tests have none, and one would be emulated
     "--disable-quic",
     "--no-first-run",
     "--disable-background-networking",

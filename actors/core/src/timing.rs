@@ -123,6 +123,13 @@ impl Timing {
         self.election_min.max(VOTE.min(self.silence() * 4 / 5))
     }
 
+    /// For how long after a round Raft itself takes its leader to be one: until then it takes entries, and gives nobody else
+    /// a vote. A far voter's answer has to come well within that.
+    #[must_use]
+    pub fn led(&self) -> Duration {
+        self.election_max.max(self.vote_patience() + Duration::from_millis(1))
+    }
+
     /// For a server some of whose peers go by these times and some by others: the patience of the more
     /// patient set, the beats of the faster one, and a clock margin for what comes of that.
     #[must_use]
@@ -311,7 +318,7 @@ mod tests {
             );
             let elected = times.silence() + times.election_step() * 2;
             assert!(times.lease > elected + ask + times.beat / 2, "{ms}");
-            assert!(times.vote_patience() < times.silence(), "{ms}");
+            assert!(times.led() < times.silence(), "{ms}");
             assert_eq!(times.takeover_wait(), Timing::from_detect(Duration::from_millis(ms)).takeover_wait());
             assert!(times.path_late >= times.beat * 2 && times.path_lost >= times.path_late * 2);
         }

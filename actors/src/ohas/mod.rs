@@ -69,7 +69,8 @@ pub fn children(context: &Arc<Context>, parts: &Parts) -> SupervisorSpec {
             Child::supervisor("registry", move || registry::children(&b, &presence, &lease)),
             Child::worker("profile", move || (ProfileActor, f.clone())).on(work),
             Child::supervisor("sync", move || sync::children(&c, &beats)).on(sync),
-            Child::worker("sync_monitor", move || (SyncMonitorActor, (d.clone(), groups.clone()))),
+            Child::worker("sync_monitor", move || (SyncMonitorActor, (d.clone(), groups.clone())))
+                .on(context.threads.sync_monitor.as_ref()),
             // Before the resource services, which use them: they end after those.
             Child::supervisor("mirrors", move || mirrors::children(&g, &volumes)).on(work),
             keeper("mirrors_keeper", context, &parts.mirrors.keeper, move || {

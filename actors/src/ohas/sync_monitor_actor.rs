@@ -82,7 +82,10 @@ impl Actor for SyncMonitorActor {
                         let _ = me.cast(MonitorMsg::Moving); // it may be restarting
                     }
                 };
-                state.groups.cast(GroupsMsg::Ping(Box::new(answer)));
+                // At every other look, while they answer at once: it wakes several threads.
+                if state.silence(now) > state.lease / LOOKS_A_LEASE * 3 / 2 {
+                    state.groups.cast(GroupsMsg::Ping(Box::new(answer)));
+                }
             }
         }
         state.watch_groups(now);
@@ -116,8 +119,12 @@ impl State {
         self.context.tell("not-moving", object, format!("{} {why}", Watched::Sync));
     }
 
+    fn silence(&self, now: Timestamp) -> Duration {
+        now.since(Timestamp(self.answered.load(Ordering::Relaxed)))
+    }
+
     fn watch_groups(&self, now: Timestamp) {
-        let healthy = now.since(Timestamp(self.answered.load(Ordering::Relaxed))) <= self.patience.at(now);
+        let healthy = self.silence(now) <= self.patience.at(now) + self.lease / LOOKS_A_LEASE / 2;
         if self.context.healthy.swap(healthy, Ordering::Relaxed) && !healthy {
             let object = format!("server/{}", self.context.me());
             self.context.tell(

@@ -10,7 +10,7 @@ use tasuki_actors::handle::RegistryError;
 use tasuki_core::{
     config::{ClusterConfig, FenceConfig, FenceKind, Role, ServerConfig, TieBreak},
     ids::{Epoch, Revision, ServerName},
-    membership::knob::LEAST,
+    membership::knob,
     registry::{
         Author, Command, Key, State as Registry,
         state::{ClusterMode, GroupState, Target},
@@ -101,7 +101,7 @@ pub fn run(options: &Options) -> Report {
         aside::add(&mut config, options.seed);
     }
     if options.automatic {
-        config.settings.timing = Timing::automatic(LEAST, Duration::ZERO);
+        config.settings.timing = knob::timing(knob::LEAST, &config.settings);
     }
     if profile == Some(Profile::Retimed) {
         config.settings.timing = Timing::from_detect(Duration::from_millis(times::DETECTS[0]));

@@ -3,11 +3,13 @@
 use std::time::Duration;
 
 use tasuki_core::{
+    config::ClusterConfig,
+    membership::knob,
     registry::{Command, State},
     timing::Timing,
 };
 use tasuki_sim::twin::{Twin, config, servers};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 
 const LEAST: Duration = Duration::from_millis(500);
 
@@ -97,7 +99,10 @@ async fn a_calm_server_asks_once_a_round_over_one_network_and_loses_nothing_with
 
     for network in twin.newest().config().unwrap().settings.heartbeats.iter().map(|path| path.name()) {
         let cut = told(&twin, || twin.cut_network(network.as_str())).await;
-        assert!(cut.iter().all(|what| what.ends_with(network.as_str())), "{network}: {cut:?}");
+        assert!(
+            cut.iter().all(|what| what.starts_with("path-l") && what.ends_with(network.as_str())),
+            "{network}: {cut:?}"
+        );
         assert_eq!(cut.iter().filter(|what| what.starts_with("path-lost")).count(), 6, "{cut:?}");
         let healed = told(&twin, || twin.heal()).await;
         assert!(healed.len() == 6 && healed.iter().all(|what| what.starts_with("path-normal")), "{healed:?}");
@@ -108,8 +113,8 @@ async fn a_calm_server_asks_once_a_round_over_one_network_and_loses_nothing_with
 /// Whenever the leader is cut off after the change: some lease of the old length may have just been granted.
 #[tokio::test(start_paused = true)]
 async fn r9_a_new_leader_waits_for_leases_from_before_detect_was_lowered() {
-    for (after, restarts) in [(20, false), (20, true), (700, false), (4100, false)] {
-        let twin = Twin::form(config(3, Duration::from_secs(2))).await;
+    for (after, restarts) in [(20, false), (20, true), (500, false), (3150, false)] {
+        let twin = Twin::form(config(3, Duration::from_millis(1550))).await;
         twin.until_whole().await;
         let leader = twin.leader().unwrap();
         twin.until_online("web", std::slice::from_ref(&leader)).await;
@@ -123,5 +128,45 @@ async fn r9_a_new_leader_waits_for_leases_from_before_detect_was_lowered() {
         twin.until_online("web", &twin.others(&leader)).await;
         sleep(Duration::from_secs(2)).await;
         twin.assert_one_owner_at_a_time();
+    }
+}
+
+/// With the least `detect`, the leader or another server is lost at every moment of a round: what runs elsewhere goes on.
+pub async fn nothing_else_stops(mut config: ClusterConfig) {
+    config.settings.timing = knob::timing(LEAST, &config.settings);
+    let (kiki, lala) = ("kiki".into(), "lala".into());
+    for (lost, stays) in [(&kiki, &lala), (&lala, &kiki)] {
+        for moment in [1, 4, 30, 55, 99] {
+            let twin = Twin::form(config.clone()).await;
+            let round = Instant::now() + Duration::from_secs(4);
+            twin.until_online("web", &servers(&["kiki"])).await;
+            sleep(LEAST * 4).await;
+            if *stays != kiki {
+                twin.move_to("web", stays).await;
+            }
+            sleep_until(round + Duration::from_millis(moment)).await;
+            let before = twin.machine(stays).log();
+            twin.kill_machine(lost).await;
+            sleep(LEAST * 4).await;
+            assert_eq!(twin.machine(stays).log(), before, "{lost} is lost at {moment} ms");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn r9_with_the_least_detect_a_loss_stops_nothing_on_the_others() {
+    nothing_else_stops(config(3, LEAST)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn after_detect_was_raised_no_command_waits_for_the_next_round() {
+    let twin = Twin::form(config(3, Duration::from_secs(1))).await;
+    twin.until_whole().await;
+    let (leader, config) = (twin.leader().unwrap(), config(3, Duration::from_secs(10)));
+    for _ in 0..20 {
+        let began = Instant::now();
+        twin.command(&leader, Command::SetConfig { config: config.clone() }).await;
+        assert!(began.elapsed() < Duration::from_millis(10), "{:?}", began.elapsed());
+        sleep(Duration::from_millis(370)).await;
     }
 }

@@ -31,6 +31,12 @@ fn sixteen_servers_join_and_nothing_is_stopped() {
 }
 
 #[test]
+fn clusters_that_set_detect_themselves_pass() {
+    let output = simulate(&["--auto", "--profile", "any", "--runs", "10", "--seconds", "20"]);
+    assert!(output.status.success(), "{}", text(&output));
+}
+
+#[test]
 fn the_same_seed_gives_the_same_run() {
     let mut runs = std::collections::BTreeSet::new();
     for seed in 1..=8 {

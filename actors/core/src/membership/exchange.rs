@@ -69,7 +69,7 @@ impl Exchange {
         if self.stands(timing, now) {
             return spare;
         }
-        let excused = (self.at + timing.beat * (BEATS_A_ROUND - 1)).since(heard);
+        let excused = (self.at + (overdue(timing) - timing.beat)).since(heard);
         Pace {
             late: spare.late.min(quick.late + excused),
             lost: spare.lost.min(quick.lost + excused),
@@ -122,8 +122,8 @@ mod tests {
             (pace.every, at(heard) + pace.lost)
         };
         assert_eq!(lost_at(4700, 5124), (8, at(6300)));
-        assert_eq!(lost_at(4700, 5125), (1, at(5250)));
-        assert_eq!(lost_at(5000, 5125), (1, at(5250)));
+        assert_eq!(lost_at(4700, 5125), (1, at(5275)));
+        assert_eq!(lost_at(5000, 5125), (1, at(5275)));
         assert_eq!(lost_at(5300, 5300), (1, at(5500)), "beats without grants come at every beat");
         assert_eq!(lost_at(3000, 5125), (1, at(4600)), "what was lost before is not excused");
     }

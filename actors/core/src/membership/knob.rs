@@ -11,6 +11,7 @@ use std::{fmt, time::Duration};
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    config::{ClusterSettings, TieBreak},
     ids::ServerName,
     time::{Timestamp, millis},
     timing::Timing,
@@ -18,6 +19,9 @@ use crate::{
 
 /// Below this a beat costs more than the time that it saves; who wants less says so.
 pub const LEAST: Duration = Duration::from_millis(500);
+/// One of two servers has to find the other lost, ask the tie-break and be elected before its own lease ends. How long that
+/// takes shows in no renewal.
+const LEAST_WITH_TIE_BREAK: Duration = Duration::from_secs(1);
 /// What it can be set to, in milliseconds.
 const VALUES: [u64; 9] = [500, 700, 1000, 1500, 2000, 3000, 5000, 7000, 10_000];
 /// At first it is lowered after so long without a late renewal.
@@ -83,6 +87,23 @@ pub fn room(detect: Duration) -> Duration {
     timing.lease.saturating_sub(timing.beat * 3)
 }
 
+/// The least value for such a cluster.
+#[must_use]
+pub fn least(settings: &ClusterSettings) -> Duration {
+    if settings.votes.tie_break == TieBreak::None { LEAST } else { LEAST_WITH_TIE_BREAK }
+}
+
+/// The times of such a cluster when it is set to this. One that breaks ties does without no beat.
+#[must_use]
+pub fn timing(detect: Duration, settings: &ClusterSettings) -> Timing {
+    let times = Timing::automatic(detect.max(least(settings)), settings.timing.watchdog);
+    if settings.votes.tie_break == TieBreak::None {
+        return times;
+    }
+    let Timing { detect, watchdog, clock_margin, automatic, .. } = times;
+    Timing { watchdog, clock_margin, automatic, ..Timing::from_detect(detect) }
+}
+
 /// From which value it is lowered to this one.
 #[must_use]
 pub fn above(detect: Duration) -> Option<Duration> {
@@ -122,7 +143,7 @@ impl Knob {
     }
 
     /// What it is to be set to instead of this.
-    pub fn decide(&mut self, present: &Setting, now: Timestamp) -> Option<Setting> {
+    pub fn decide(&mut self, present: &Setting, least: Duration, now: Timestamp) -> Option<Setting> {
         let by = self.worst.as_ref().map_or(Duration::ZERO, |late| late.by);
         if by >= room(present.detect) / 2 {
             let late = self.worst.take();
@@ -137,7 +158,7 @@ impl Knob {
         }
         self.worst = None;
         self.since = now;
-        let lower = values().rev().find(|value| *value < present.detect)?;
+        let lower = values().rev().find(|value| (least..present.detect).contains(value))?;
         (by <= room(lower) / 5).then_some(Setting { detect: lower, calm: present.calm, late: None })
     }
 }
@@ -164,7 +185,7 @@ mod tests {
         let mut values = Vec::new();
         for second in 0..300 {
             knob.late(late(12), at(second * 1000));
-            if let Some(next) = knob.decide(&set, at(second * 1000)) {
+            if let Some(next) = knob.decide(&set, LEAST, at(second * 1000)) {
                 values.push((second, next.detect.as_millis()));
                 set = next;
             }
@@ -174,19 +195,27 @@ mod tests {
     }
 
     #[test]
+    fn it_is_not_lowered_below_what_a_tie_break_needs() {
+        assert_eq!(
+            Knob::new(at(0)).decide(&Setting::first(ms(1000)), LEAST_WITH_TIE_BREAK, at(60_000)),
+            None
+        );
+    }
+
+    #[test]
     fn it_is_raised_at_once_and_lowered_after_a_longer_time_each_time() {
         let (mut knob, set) = (Knob::new(at(0)), Setting { detect: ms(500), ..Setting::first(ms(500)) });
         knob.late(late(124), at(10_000));
-        assert_eq!(knob.decide(&set, at(10_000)), None, "the lease has 250 ms of room");
+        assert_eq!(knob.decide(&set, LEAST, at(10_000)), None, "the lease has 250 ms of room");
         knob.late(late(130), at(10_100));
-        let raised = knob.decide(&set, at(10_100)).expect("it is too tight");
+        let raised = knob.decide(&set, LEAST, at(10_100)).expect("it is too tight");
         assert_eq!((raised.detect, raised.calm), (ms(700), CALM_AGAIN));
         assert_eq!(raised.to_string(), "`detect` is 700 ms now: lala was 130 ms late with its lease");
-        assert_eq!(knob.decide(&raised, at(10_100 + 599_999)), None);
-        let lower = knob.decide(&raised, at(10_100 + 600_000)).expect("it was calm");
+        assert_eq!(knob.decide(&raised, LEAST, at(10_100 + 599_999)), None);
+        let lower = knob.decide(&raised, LEAST, at(10_100 + 600_000)).expect("it was calm");
         assert_eq!((lower.detect, lower.calm), (ms(500), CALM_AGAIN));
         knob.late(late(900), at(700_000));
-        let raised = knob.decide(&lower, at(700_000)).expect("a server was away for a moment");
+        let raised = knob.decide(&lower, LEAST, at(700_000)).expect("a server was away for a moment");
         assert_eq!((raised.detect, raised.calm), (ms(5000), CALM_AGAIN * 2));
     }
 
@@ -195,7 +224,7 @@ mod tests {
         let (mut knob, set) = (Knob::new(at(0)), Setting::first(ms(1000)));
         for second in 0..200 {
             knob.late(late(80), at(second * 1000));
-            assert_eq!(knob.decide(&set, at(second * 1000)), None, "{second}");
+            assert_eq!(knob.decide(&set, LEAST, at(second * 1000)), None, "{second}");
         }
     }
 
@@ -203,9 +232,9 @@ mod tests {
     fn right_after_a_change_nothing_is_late_yet_and_there_is_a_highest_value() {
         let (mut knob, set) = (Knob::new(at(0)), Setting { detect: ms(10_000), ..Setting::first(ms(500)) });
         knob.late(late(9000), at(2999));
-        assert_eq!(knob.decide(&set, at(3000)), None);
+        assert_eq!(knob.decide(&set, LEAST, at(3000)), None);
         knob.late(late(9000), at(3000));
-        assert_eq!(knob.decide(&set, at(3000)), None, "there is no higher one");
+        assert_eq!(knob.decide(&set, LEAST, at(3000)), None, "there is no higher one");
     }
 
     #[test]

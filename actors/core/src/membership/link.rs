@@ -125,9 +125,9 @@ impl Link {
     /// Beats come, and the peer says that it has heard none of ours for as long as the path's patience:
     /// only one direction works.
     #[must_use]
-    pub fn is_one_way(&self, pace: &Pace, now: Timestamp) -> bool {
+    pub fn is_one_way(&self, pace: &Pace) -> bool {
         let heard_us = self.hears_us.map_or(self.heard_since, |at| at.max(self.heard_since));
-        self.is_heard() && now.since(heard_us) >= pace.lost
+        self.is_heard() && self.silent_since().since(heard_us) >= pace.lost
     }
 
     /// A path that is late now and then is not worth a line each time.
@@ -279,7 +279,7 @@ mod tests {
         let ago = |millis| Some(Duration::from_millis(millis));
         let mut one_way = |seq, heard_us, at| {
             link.on(says(seq, heard_us), &LAN, ms(at));
-            link.is_one_way(&LAN, ms(at))
+            link.is_one_way(&LAN)
         };
         assert!(!one_way(1, None, 1000), "our first beat may not have arrived yet");
         assert!(!one_way(2, None, 1299) && one_way(3, None, 1300));
@@ -287,8 +287,8 @@ mod tests {
         assert!(!one_way(5, ago(250), 1590) && one_way(6, ago(300), 1640));
         // Back after a cut of both directions: it has heard nothing meanwhile, as we have not.
         link.on(LinkEvent::Tick, &LAN, ms(9000));
-        assert!(!link.is_one_way(&LAN, ms(9000)), "nothing works");
+        assert!(!link.is_one_way(&LAN), "nothing works");
         link.on(says(7, ago(7660)), &LAN, ms(9010));
-        assert!(!link.is_one_way(&LAN, ms(9010)));
+        assert!(!link.is_one_way(&LAN));
     }
 }

@@ -113,7 +113,7 @@ fn heard_by_all(before: &Timing) -> Duration {
 /// Whether a Raft that was started with the times of `before` can go by those of `now`: a witness's takes a silent
 /// leader to be one for nearly all of the silence.
 fn goes_by(before: &Timing, now: &Timing, witness: bool) -> bool {
-    let started_with = if witness { before.silence() } else { before.vote_patience() };
+    let started_with = if witness { before.silence() } else { before.led() };
     started_with < now.silence() || before.silence() <= now.silence()
 }
 
@@ -162,14 +162,14 @@ mod tests {
     fn r9_raft_that_was_started_with_the_old_times_can_mostly_go_by_the_new_ones() {
         let can = |before: Timing, now: &Timing, witness| goes_by(&before, now, witness);
         let automatic = |ms| Timing::automatic(Duration::from_millis(ms), Duration::ZERO);
-        assert!(can(detect(1), &automatic(500), false) && can(automatic(500), &detect(1), false));
-        assert!(can(detect(2), &detect(1), false));
+        assert!(can(detect(1), &automatic(700), false) && can(automatic(500), &detect(1), false));
+        assert!(can(detect(3), &detect(2), false));
         assert!(
-            !can(detect(5), &detect(1), false),
-            "it would take a leader to be one for 600 ms, and not for 320"
+            !can(detect(2), &detect(1), false),
+            "it would take a leader to be one for 400 ms, and not for 320"
         );
         assert!(
-            can(detect(5), &detect(10), true) && !can(detect(2), &detect(1), true),
+            can(detect(5), &detect(10), true) && !can(detect(3), &detect(2), true),
             "a witness waits longer"
         );
     }

@@ -6,7 +6,7 @@ use super::{Item, Key, State, state::ConfigVersion};
 use crate::{
     config::{ClusterConfig, WEB_GROUP, web_address},
     ids::Revision,
-    membership::knob::Setting,
+    membership::knob::{self, Setting},
     timing::Timing,
 };
 
@@ -56,9 +56,9 @@ impl State {
     /// All times as they are to be: as configured, or as the cluster has set them.
     #[must_use]
     pub fn timing(&self) -> Option<Timing> {
-        let configured = &self.settings.as_ref()?.value.timing;
-        let set = |knob: &Item<Setting>| Timing::automatic(knob.value.detect, configured.watchdog);
-        Some(self.knob.as_ref().map_or_else(|| configured.clone(), set))
+        let settings = &self.settings.as_ref()?.value;
+        let set = |set: &Item<Setting>| knob::timing(set.value.detect, settings);
+        Some(self.knob.as_ref().map_or_else(|| settings.timing.clone(), set))
     }
 
     /// The revision that changed the configuration last: cheap to compare before reading it whole.

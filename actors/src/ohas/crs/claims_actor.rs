@@ -3,7 +3,7 @@
 //! Started by the resource services; owns which claims are being given back. Lost at a restart: nothing; what is
 //! still in the registry is found again.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tasuki_core::registry::{
@@ -12,7 +12,11 @@ use tasuki_core::registry::{
 };
 
 use super::claims::Claims;
-use crate::{context::Context, follow::Follow, propose::propose};
+use crate::{
+    context::Context,
+    follow::{Alarm, Follow},
+    propose::propose,
+};
 
 /// What it is told.
 #[derive(Debug)]
@@ -31,7 +35,9 @@ pub struct State {
     context: Arc<Context>,
     claims: Arc<Claims>,
     under_way: BTreeSet<ClaimId>,
-    _follow: [Follow; 2],
+    /// Set while something is to be given back, now or later.
+    again: Alarm,
+    _follow: Follow,
 }
 
 impl Actor for ClaimsActor {
@@ -45,11 +51,10 @@ impl Actor for ClaimsActor {
         (context, claims): Self::Arguments,
     ) -> Result<State, ActorProcessingErr> {
         claims.actor.set(me.clone());
-        let follow = [
-            Follow::changes(context.registry.subscribe(), me.clone(), || ClaimsMsg::Look),
-            Follow::beats(context.born, context.timing().path_lost, me, || ClaimsMsg::Look),
-        ];
-        Ok(State { context, claims, under_way: BTreeSet::new(), _follow: follow })
+        let follow = Follow::changes(context.registry.subscribe(), me.clone(), || ClaimsMsg::Look);
+        let again = Alarm::of(me, || ClaimsMsg::Look);
+        again.set(Some(Duration::ZERO));
+        Ok(State { context, claims, under_way: BTreeSet::new(), again, _follow: follow })
     }
 
     async fn handle(
@@ -60,7 +65,7 @@ impl Actor for ClaimsActor {
     ) -> Result<(), ActorProcessingErr> {
         match message {
             ClaimsMsg::Look => state.look(&me),
-            // What could not be given back is tried again at the next beat.
+            // What could not be given back is tried again at the next look.
             ClaimsMsg::Done(id) => {
                 state.under_way.remove(&id);
             }
@@ -78,6 +83,8 @@ impl State {
             let left_behind = registry.claims.left_behind(node, &here, now);
             // One that comes into the registry only now is nobody's all the same.
             here.retain(|_, until| until.is_none_or(|until| now < until));
+            let waits = !left_behind.is_empty() || here.values().any(Option::is_some);
+            self.again.set(waits.then(|| self.context.timing().path_lost));
             left_behind
         };
         for (place, id) in left_behind {

@@ -3,7 +3,7 @@
 //!
 //! Started by the registry's supervisor; owns nothing that a restart loses.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tasuki_core::{
@@ -25,7 +25,10 @@ use super::{
     register,
     wanted::{joined, wanted},
 };
-use crate::{context::Context, follow::Follow};
+use crate::{
+    context::Context,
+    follow::{Alarm, Follow, until_beat},
+};
 
 /// Something that may matter has changed.
 #[derive(Debug)]
@@ -50,7 +53,9 @@ pub struct State {
     reading: Option<(Reading, Timestamp)>,
     /// What keeps it from being in order.
     trouble: Option<String>,
-    _follow: [Follow; 4],
+    /// Set while this server leads.
+    again: Alarm,
+    _follow: [Follow; 3],
 }
 
 impl Drop for State {
@@ -78,14 +83,16 @@ impl Actor for MembersActor {
             Follow::changes(context.registry.subscribe(), me.clone(), || MembersMsg::Look),
             Follow::changes(context.leading.subscribe(), me.clone(), || MembersMsg::Look),
             Follow::changes(context.raft_status.subscribe(), me.clone(), || MembersMsg::Look),
-            Follow::beats(context.born, context.timing().detect / 4, me, || MembersMsg::Look),
         ];
+        let again = Alarm::of(me, || MembersMsg::Look);
+        again.set(Some(Duration::ZERO));
         Ok(State {
             context,
             step: None,
             absences: Absences::default(),
             reading: None,
             trouble: None,
+            again,
             _follow: follow,
         })
     }
@@ -106,6 +113,8 @@ impl Actor for MembersActor {
             (state.absences, state.reading) = (Absences::default(), None); // each leader's own
             return Ok(());
         };
+        // With every second round, so that nobody is woken for this alone.
+        state.again.set(Some(until_beat(state.context.born, state.context.timing().beat * 4)));
         if let Some(raft) = raft.filter(|_| state.step.is_none())
             && let Some(step) = state.next_step(&raft, term)
         {

@@ -10,10 +10,12 @@ use std::{
     time::Duration,
 };
 
-use openraft::{Config, LinearizerOption, SnapshotPolicy, async_runtime::WatchReceiver, raft::ReadPolicy};
+use openraft::{
+    Config, Instant as _, LinearizerOption, SnapshotPolicy, async_runtime::WatchReceiver, raft::ReadPolicy,
+};
 use tasuki_core::{
     ids::{Lineage, RaftId, ServerName, Term},
-    membership::{alone::other_of_two, election::Electorate},
+    membership::{alone::other_of_two, election::Electorate, lease::BEATS_A_ROUND},
     planted::{self, Planted},
     registry::State,
     time::Timestamp,
@@ -144,6 +146,22 @@ impl RaftNode {
             round.await_ready(&self.raft).await.map_err(|error| error.to_string())?;
         }
         Ok(term)
+    }
+
+    /// Before an entry is written. Raft takes one only for [`RaftTimes::led`] after a quorum's last answer, and rounds are
+    /// further apart than that once `detect` was raised: then one more comes first. A leader whose rounds are not answered
+    /// sends none for this, so that others can be elected.
+    async fn be_answered(&self) {
+        let led = Duration::from_millis(self.raft.config().election_timeout_max);
+        let between_rounds = led * 15 / 16..(self.times)().beat * (BEATS_A_ROUND + 1) + led / 4;
+        // The way to a far voter may be taken by another round, and this one's answer too old when it comes.
+        for _ in 0..3 {
+            let answered = self.raft.metrics().borrow_watched().last_quorum_acked;
+            let is_due = answered.is_some_and(|at| between_rounds.contains(&at.into_inner().elapsed()));
+            if !is_due || self.raft.get_read_linearizer(self.read_index()).await.is_err() {
+                return;
+            }
+        }
     }
 
     /// A round that a quorum answers for as long as that may be of use.

@@ -4,6 +4,7 @@
 //! a restart: both. A holder born anew asks again, within the lease that the guard still counts; a
 //! grant table born anew takes every server to hold a full lease (R2).
 
+mod asking;
 mod judging;
 mod setting;
 mod standing;
@@ -18,7 +19,6 @@ use ractor::{Actor, ActorProcessingErr, ActorRef, RpcReplyPort};
 use tasuki_core::{
     ids::{Incarnation, NetworkName, ServerName, Term},
     membership::{
-        exchange,
         fencing::Fences,
         hang::Watched,
         knob::Knob,
@@ -42,7 +42,7 @@ use super::{
 };
 use crate::{
     context::{Context, Leading},
-    follow::{Alarm, Follow, until_beat},
+    follow::{Alarm, Follow},
     said::RegistryError,
     supervise::Slot,
 };
@@ -104,7 +104,7 @@ pub struct State {
     /// Calls for the own lease, and to whom: what the leader before has not answered holds up nothing.
     calls: (Option<ServerName>, Arc<tokio::sync::Semaphore>),
     beats: u64,
-    /// Grants count as signs of life: see the core's [`exchange`].
+    /// Grants count as signs of life: see [`asking`].
     sparing: bool,
     /// The last request of each peer, and the path over which it came first.
     asked: BTreeMap<ServerName, ((Incarnation, u64), NetworkName)>,
@@ -113,6 +113,8 @@ pub struct State {
     /// The request of this beat, for whom.
     ask: Option<(ServerName, Request)>,
     next_beat: Alarm,
+    /// When that is, where it may yet be left out.
+    spare_beat: Option<Timestamp>,
     _follow: [Follow; 2],
 }
 
@@ -158,6 +160,7 @@ impl Actor for LeaseActor {
             calls: (None, Arc::new(tokio::sync::Semaphore::new(0))),
             beats: 0,
             sparing: false,
+            spare_beat: None,
             asked: BTreeMap::new(),
             heard: BTreeSet::new(),
             ask: None,
@@ -216,6 +219,9 @@ impl Actor for LeaseActor {
                     state.round(&me);
                 } else {
                     state.lead(&me, GrantorEvent::Confirmed { sent });
+                    if state.sparing {
+                        state.ask(&me);
+                    }
                 }
                 if let Some(raft) = &*state.context.raft.borrow() {
                     raft.has_led(term, sent);
@@ -266,39 +272,6 @@ impl State {
         self.publish();
     }
 
-    /// Asks for the own lease where that is of use, and has the paths beat.
-    fn ask_and_beat(&mut self, me: &ActorRef<LeaseMsg>) {
-        let (leader, voters) = {
-            let status = self.context.raft_status.borrow();
-            (status.leader.clone(), status.voters.len())
-        };
-        self.sparing = exchange::counts(&self.timing, voters, self.context.state().level());
-        let now = self.context.ports.clock.now();
-        let last = leader.as_ref().and_then(|leader| self.links.exchange(leader));
-        let stands = last.is_some_and(|last| last.stands(&self.timing, now));
-        self.next_beat.set(Some(
-            match self.holder.end().filter(|_| self.sparing && self.grantor.term().is_none()) {
-                Some(end) => exchange::until_next_beat(end, &self.timing, now),
-                None => until_beat(self.context.born, self.timing.beat),
-            },
-        ));
-        if !(stands && self.holder.is_fresh(&self.timing, now)) {
-            let healthy = self.context.healthy.load(Ordering::Relaxed);
-            let patience = self.timing.path_late.max(exchange::overdue(&self.timing));
-            self.hold(me, HolderEvent::Beat { healthy, patience });
-        }
-        self.links.wake_stalled(&self.timing, now);
-        self.links.beat_all(self.ask.take());
-        self.links.follow(leader.as_ref());
-    }
-
-    /// A grant went over this path.
-    fn exchanged(&self, path: PathKey) {
-        if self.sparing {
-            self.links.exchanged(path, &self.timing, self.context.ports.clock.now());
-        }
-    }
-
     /// The times may have changed, or a change may be over.
     fn keep_time(&mut self) {
         let present = self.times.present(self.followed, self.context.ports.clock.now());
@@ -309,6 +282,7 @@ impl State {
         }
         if timing.beat < self.timing.beat {
             self.next_beat.set(Some(Duration::ZERO));
+            self.spare_beat = None;
         }
         self.context.set_present_timing(timing.clone());
         self.timing = timing;
@@ -468,6 +442,7 @@ impl State {
                     self.context.ports.guard.renew(end);
                     let first = self.context.lease.borrow().is_none();
                     self.context.set_lease(Some(end));
+                    self.sleep_through_a_beat();
                     if first {
                         self.context.tell(
                             "lease-granted",

@@ -146,13 +146,14 @@ impl Actor for LinkActor {
 
 impl State {
     fn tick(&mut self, beat: u64, now: Timestamp) {
-        self.beat = beat;
+        let passed = beat - std::mem::replace(&mut self.beat, beat);
         let (timing, pace) = self.times(now);
         let (since, has_beaten) = ((beat + self.phase) % pace.every, std::mem::take(&mut self.has_beaten));
+        let its_turn = since < passed.max(1);
         let due = match self.carries {
             Some(true) => self.links.ask_for(&self.key.0).is_some(),
-            Some(false) => since == 0,
-            None => (since == 0 || self.next == 0) && !has_beaten,
+            Some(false) => its_turn,
+            None => (its_turn || self.next == 0) && !has_beaten,
         };
         if due {
             self.send_beat(None, now);
@@ -233,7 +234,7 @@ impl State {
             round_trip.into_iter().for_each(|round_trip| self.distance.heard(round_trip));
         }
         let change = self.link.on(event, pace, now);
-        let one_way = self.link.is_one_way(steady, now);
+        let one_way = self.link.is_one_way(steady);
         // Statistics once in a while.
         let due = change.is_some() || one_way != self.one_way || self.beat - self.counted >= 20;
         if due {

@@ -275,6 +275,17 @@ impl Links {
         }
     }
 
+    /// Whether no path beats at every beat.
+    pub(super) fn all_rest(&self) -> bool {
+        let now = self.beats.load(Ordering::Relaxed);
+        self.slots().values().all(|path| path.rests_until > now)
+    }
+
+    /// What is due at the next beat waits for the one after.
+    pub(super) fn leave_out_a_beat(&self) {
+        self.beats.fetch_add(1, Ordering::Relaxed);
+    }
+
     /// Who leads now. When that changes, every path looks at once what it means for it.
     pub(super) fn follow(&self, leader: Option<&ServerName>) {
         if self.leader().as_ref() == leader {

@@ -71,8 +71,7 @@ fn heartbeats(context: &Arc<Context>, parts: &sync::Parts) -> SupervisorSpec {
 pub fn raft_times(context: &Context) -> RaftTimes {
     let (timing, moment) = (context.shortest_timing(), Duration::from_millis(1));
     if context.options.role.runs_groups() {
-        let vote = timing.vote_patience();
-        return RaftTimes { vote, led: vote + moment };
+        return RaftTimes { vote: timing.vote_patience(), led: timing.led() };
     }
     let led = timing.silence() * 7 / 8;
     RaftTimes { vote: led - moment, led }

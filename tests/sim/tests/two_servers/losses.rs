@@ -106,3 +106,8 @@ async fn without_a_tie_break_two_that_lose_each_other_stop() {
     twin.until_online("web", &[kiki(), lala()]).await;
     twin.assert_one_owner_at_a_time();
 }
+
+#[tokio::test(start_paused = true)]
+async fn r9_with_the_least_detect_the_tie_is_broken_within_the_survivors_lease() {
+    crate::knob::nothing_else_stops(super::with(2, witness())).await;
+}

@@ -46,6 +46,7 @@ impl RaftNode {
     pub async fn add_learner(&self, id: RaftId, member: Member) -> Result<(), String> {
         let generation = self.door.voters().map_or(0, |voters| voters.number);
         let member = Member { generation, ..member };
+        self.be_answered().await;
         self.raft.add_learner(id.0, member, false).await.map(|_| ()).map_err(|error| error.to_string())
     }
 
@@ -68,6 +69,7 @@ impl RaftNode {
             ChangeMembers::ReplaceAllVoters(voters.into_iter().map(|id| id.0).collect()),
         ]);
         let unchanged = Precondition::LastMembershipLogId { last_membership_log_id: *last.log_id() };
+        self.be_answered().await;
         let changed = self.raft.change_membership_if(change, true, [unchanged]).await;
         changed.map(|_| ()).map_err(|error| error.to_string())
     }
@@ -78,6 +80,7 @@ impl RaftNode {
     /// When this server does not lead, or another change is under way.
     pub async fn remove_learner(&self, id: RaftId) -> Result<(), String> {
         let gone = ChangeMembers::RemoveNodes(BTreeSet::from([id.0]));
+        self.be_answered().await;
         self.raft.change_membership(gone, true).await.map(|_| ()).map_err(|error| error.to_string())
     }
 

@@ -189,6 +189,7 @@ impl RaftNode {
     }
 
     async fn write(&self, proposal: Proposal, limit: Duration) -> FromLeader {
+        self.be_answered().await;
         // `client_write` waits for ever when there is no quorum.
         match tokio::time::timeout(limit, self.raft.client_write(proposal)).await {
             Ok(Ok(written)) => FromLeader::Reply(Box::new(written.data)),
@@ -218,6 +219,7 @@ impl RaftNode {
         }
         let (responder, answer) = ProgressResponder::complete_only();
         let written = async {
+            self.be_answered().await;
             let write = self.raft.write(proposal).with_leader(term.0).responder(responder);
             write.await.map_err(|error| error.to_string())?;
             answer.await.map_err(|_| "Raft has stopped".to_owned())

@@ -1,7 +1,7 @@
-//! The knob that sets itself, as the core's [`knob`](tasuki_core::membership::knob) says: only who leads looks.
+//! The knob that sets itself, as the core's [`knob`] says: only who leads looks.
 
 use tasuki_core::{
-    membership::knob::Setting,
+    membership::knob::{self, Setting},
     registry::{Author, Command, Level},
 };
 
@@ -20,7 +20,7 @@ impl State {
         let Some(configured) = configured.filter(|_| registry.level() >= Level::KNOB) else { return };
         let first = || Setting::first(configured.value.timing.detect);
         let present = registry.knob.as_ref().map_or_else(first, |knob| knob.value.clone());
-        let Some(setting) = self.knob.decide(&present, now) else { return };
+        let Some(setting) = self.knob.decide(&present, knob::least(&configured.value), now) else { return };
         let context = self.context.clone();
         tokio::spawn(async move {
             let text = setting.to_string();
