@@ -49,7 +49,7 @@ pub const BITES: [Bite; 30] = [
     of("R4", 3, "none", "judged", 1, Some(6)),
     of("R4-withheld", 3, "none", "judged", 1, None),
     of("R4-barrier", 3, "none", "judged", 1, None),
-    of("R5", 3, "none", "restarts", 9, Some(12)),
+    of("R5", 3, "none", "restarts", 1, Some(12)),
     of("R6", 3, "none", "mixed", 1, Some(4)),
     of("R7", 3, "none", "farewells", 1, Some(4)),
     of("R8", 3, "none", "behind", 1, Some(6)),

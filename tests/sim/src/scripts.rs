@@ -172,6 +172,8 @@ fn deposed(driver: &mut Driver, dice: &mut Dice) -> u64 {
         move |driver| is_up_anew(driver, at, before),
         move |driver| {
             say(driver, &format!("leadership goes to {}", name(driver, at)));
+            // Its first round takes longer than a beat, so that it leads for a moment without a lease.
+            set(driver, &cables, |quality| quality.delay = (30, 40));
             hand_over(driver, leader(driver).unwrap_or(old), at);
             when(
                 driver,
@@ -222,15 +224,21 @@ fn judged(driver: &mut Driver, dice: &mut Dice) -> u64 {
 
 /// R5: a server boots again before anybody misses it, and its calls are late while its datagrams pass.
 fn restart(driver: &mut Driver, dice: &mut Dice) -> u64 {
-    let at = machine(driver, dice);
-    let others: Vec<_> = alone(at, driver).into_iter().filter(|(from, _)| *from == at).collect();
+    let runs = |driver: &Driver, at: usize| !driver.world.state().machines[at].running.is_empty();
+    let owners: Vec<usize> = (0..driver.hosts.len()).filter(|at| runs(driver, *at)).collect();
+    let at = dice.pick(&owners).copied().unwrap_or_else(|| machine(driver, dice));
+    let cables = alone(at, driver);
+    let (others, inward): (Vec<_>, Vec<_>) = cables.iter().partition(|(from, _)| *from == at);
     let least = dice.between(150, 500);
     let most = least + dice.between(0, 900);
     say(driver, &format!("calls of {} take {least} to {most} ms more", name(driver, at)));
     set(driver, &others, move |quality| quality.stuck = (least, most));
     let back = dice.between(20, 400);
     power_cycle(driver, at, back);
-    driver.later(3500, move |driver| mend(driver, &others));
+    // Once it runs something again, it is the last to hear whose that is.
+    let late = move |driver: &mut Driver| set(driver, &inward, |quality| quality.stuck = (300, 500));
+    when(driver, 1500, move |driver| runs(driver, at), late);
+    driver.later(3500, move |driver| mend(driver, &cables));
     4000 + dice.between(0, 1500)
 }
 
