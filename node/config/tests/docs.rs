@@ -95,7 +95,7 @@ fn the_examples_for_who_comes_from_elsewhere_make_one_configuration() {
     let codes: Vec<_> = loaded.warnings.iter().map(|warning| warning.code).collect();
     assert_eq!(codes, [tasuki_config::Code::MirrorRestart]);
     let groups: Vec<&str> = loaded.config.groups.keys().map(|name| name.as_str()).collect();
-    assert_eq!(groups, ["orders", "share", "shop", "site", "web"]);
+    assert_eq!(groups, ["orders", "pgsql", "share", "shop", "site", "web"]);
 }
 
 #[test]
