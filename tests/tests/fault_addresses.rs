@@ -244,6 +244,7 @@ fn a_listener_that_runs_learns_of_another_port() {
     fs::write(&file, format!("{rest}\n{}", listener(1521, &reload))).unwrap();
     let cluster = cluster.form().unwrap();
     // One group can run on one server only, so the cluster is never whole.
+    cluster.await_servers().unwrap();
     let push = |text: String| {
         let file = path("next.toml");
         fs::write(&file, text).unwrap();

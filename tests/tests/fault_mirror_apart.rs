@@ -44,6 +44,9 @@ fn on_a_pair(keys: &str, mebibytes: u32, story: impl FnOnce(&Mirrored, usize)) {
     let service = |mount: &Path| Ok(format!("{ledger} {}", mount.join("ledger").display()));
     let stage = done(Mirrored::form_with(DETECT, mebibytes, &keys, |_| Ok(()), service));
     let _witness = Witness::join(&stage.cluster).unwrap();
+    // The group runs on the first server before the second one has started.
+    done(stage.told(stage.cluster.await_servers()));
+    done(stage.await_disk("both copies", |disk| (0..2).all(|copy| !disk["copies"][copy]["here"].is_null())));
     let active = done(stage.active());
     let (ok, text) = done(stage.said(active, &["mirror", "rebuild", DISK]));
     assert!(ok, "the first copy waits for a word too: {text}");

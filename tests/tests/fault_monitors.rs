@@ -114,6 +114,7 @@ fn a_lost_carrier_is_acted_on_when_the_kernel_tells_of_it() {
     .unwrap();
     let cluster = cluster.form().unwrap();
     // One group can run on one server only, so the cluster is never whole.
+    cluster.await_servers().unwrap();
     let noted = |word: &str| {
         let notes = fs::read_to_string(&notes).unwrap_or_default();
         notes.lines().filter(|line| *line == word).count()
