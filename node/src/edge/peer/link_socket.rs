@@ -7,7 +7,8 @@
 use std::{
     collections::BTreeMap,
     fmt,
-    net::{IpAddr, SocketAddr, UdpSocket as PlainSocket},
+    net::{IpAddr, SocketAddr, UdpSocket},
+    os::fd::OwnedFd,
     sync::{
         Arc, Mutex, PoisonError, RwLock,
         atomic::{AtomicU16, AtomicU64, Ordering},
@@ -19,7 +20,14 @@ use bytes::Bytes;
 use socket2::{Domain, Protocol, Socket, Type};
 use tasuki_actors::ports::{Datagram, LinkSocket};
 use tasuki_core::ids::{Incarnation, NetworkName, ServerName};
-use tokio::{net::UdpSocket, runtime::Handle, sync::mpsc, task::AbortHandle, time::Instant};
+use tasuki_system::readable::readable;
+use tokio::{
+    io::{Interest, unix::AsyncFd},
+    runtime::Handle,
+    sync::mpsc,
+    task::AbortHandle,
+    time::Instant,
+};
 
 use super::{
     Cuts,
@@ -102,7 +110,7 @@ struct Shared {
     counters: Counters,
     born: Instant,
     complained: Mutex<Option<Instant>>,
-    sockets: RwLock<BTreeMap<NetworkName, Arc<PlainSocket>>>,
+    sockets: RwLock<BTreeMap<NetworkName, Arc<UdpSocket>>>,
     peers: RwLock<BTreeMap<ServerName, BTreeMap<NetworkName, Arc<PeerPath>>>>,
     queue: mpsc::Sender<Datagram>,
 }
@@ -304,8 +312,7 @@ impl Shared {
         }
         let counter = path.next.fetch_add(1, Ordering::Relaxed);
         let datagram = self.seal.close(&self.server, self.incarnation, counter, to, network, body)?;
-        // Straight to the system, not through tokio, whose `try_send_to` sends nothing before it
-        // has once seen the socket writable. Any error is a lost datagram.
+        // Any error is a lost datagram.
         socket.send_to(&datagram, SocketAddr::new(path.address, self.port_of(to))).ok().map(|_| ())
     }
 
@@ -313,7 +320,7 @@ impl Shared {
     async fn run(self: Arc<Self>, network: NetworkName, address: IpAddr) {
         let at = SocketAddr::new(address, self.port_of(&self.server));
         let mut told = false;
-        let socket = loop {
+        let (socket, ready) = loop {
             match self.bind(&network, at) {
                 Ok(socket) => break socket,
                 Err(error) if told => tracing::debug!(%network, %at, %error, "still not bound"),
@@ -330,7 +337,7 @@ impl Shared {
         tracing::info!(%network, %at, "heartbeats on this network");
         let mut buffer = vec![0; 1 << 16];
         loop {
-            match socket.recv_from(&mut buffer).await {
+            match ready.async_io(Interest::READABLE, |_| socket.recv_from(&mut buffer)).await {
                 Ok((length, from)) => self.take(&network, from.ip(), &buffer[..length]),
                 Err(error) => {
                     tracing::debug!(%network, %error, "cannot receive heartbeats now");
@@ -340,7 +347,12 @@ impl Shared {
         }
     }
 
-    fn bind(&self, network: &NetworkName, at: SocketAddr) -> std::io::Result<UdpSocket> {
+    /// The runtime waits for what comes in only: that there is room again after each sending would wake it as often.
+    fn bind(
+        &self,
+        network: &NetworkName,
+        at: SocketAddr,
+    ) -> std::io::Result<(Arc<UdpSocket>, AsyncFd<OwnedFd>)> {
         let socket = Socket::new(Domain::for_address(at), Type::DGRAM, Some(Protocol::UDP))?;
         socket.set_nonblocking(true)?;
         // Good to have, not needed.
@@ -349,11 +361,11 @@ impl Shared {
             SocketAddr::V6(_) => socket.set_only_v6(true).and_then(|()| socket.set_tclass_v6(TRAFFIC_CLASS)),
         };
         socket.bind(&at.into())?;
-        let plain = PlainSocket::from(socket);
-        let receiver = UdpSocket::from_std(plain.try_clone()?)?;
+        let socket = Arc::new(UdpSocket::from(socket));
+        let ready = readable(socket.try_clone()?.into())?;
         let mut sockets = self.sockets.write().unwrap_or_else(PoisonError::into_inner);
-        sockets.insert(network.clone(), Arc::new(plain));
-        Ok(receiver)
+        sockets.insert(network.clone(), socket.clone());
+        Ok((socket, ready))
     }
 
     fn forget_socket(&self, network: &NetworkName) {
