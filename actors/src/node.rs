@@ -6,7 +6,7 @@ use bytes::Bytes;
 use ractor::{Actor, ActorRef, SpawnErr};
 use tasuki_core::{
     ids::{Revision, ServerName},
-    membership::view::View,
+    membership::{lease::roll::RollEvent, view::View},
     reason::Reason,
     registry::{Author, Command, Key, State, state::AfterStop},
 };
@@ -137,6 +137,15 @@ async fn route(
                 registry.spawn(answer_sign(context.clone(), (from, path), number, body));
             }
             Ok(LinkMessage::Signed { number, body }) => context.signs.answered(number, body),
+            Ok(LinkMessage::Roll { call, standing }) => {
+                let answers = context.raft.borrow().as_ref().and_then(|raft| raft.answers(call, standing));
+                if let Some(me) = answers {
+                    send_over(&context, &from, &path, &LinkMessage::Present { call, me });
+                }
+            }
+            Ok(LinkMessage::Present { call, me }) => {
+                parts.lease.cast(LeaseMsg::Roll(RollEvent::Present(me, from, call)));
+            }
             Err(error) => tracing::debug!(%from, %error, "a datagram of another version"),
         }
     }

@@ -83,6 +83,12 @@ impl Heard {
         self.led = self.led.max(Some(at));
     }
 
+    /// When that was last.
+    #[must_use]
+    pub fn last_led(&self) -> Option<Timestamp> {
+        self.led
+    }
+
     /// This server has given its vote.
     pub fn voted(&mut self, now: Timestamp) {
         self.voted = Some(now);

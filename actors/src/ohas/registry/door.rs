@@ -14,7 +14,7 @@ use tasuki_core::{
     membership::{
         election::{Electorate, Heard},
         gate::{Call, Gate, Refused, Standing},
-        lease::answers::Answers,
+        lease::{answers::Answers, roll},
     },
     time::Timestamp,
 };
@@ -129,6 +129,33 @@ impl Door {
         self.leaders().led(sent);
     }
 
+    /// Before anything that could take Raft to this term.
+    pub(super) fn hears_of(&self, term: Term) {
+        self.answers().hears_of(term);
+    }
+
+    /// Whether this server follows who makes this roll call, and has applied what he has: he is answered then.
+    pub(super) fn follows(&self, call: roll::Call, leader: RaftId) -> bool {
+        let is_so = self.metrics.get().is_some_and(|metrics| {
+            let metrics = metrics.borrow_watched();
+            let has_all = metrics.last_applied.is_some_and(|id| id.index() >= call.log);
+            has_all
+                && metrics.running_state.is_ok()
+                && metrics.vote == Vote::new_committed(call.term.0, leader.0)
+        });
+        let now = self.clock.now();
+        let follows = is_so && self.answers().follows(call.term, now);
+        if follows {
+            self.leaders().led(now);
+        }
+        follows
+    }
+
+    /// How long ago somebody has led: on a leader, since its last round that was answered.
+    pub(super) fn since_led(&self) -> Option<Duration> {
+        self.leaders().last_led().map(|at| self.clock.now().since(at))
+    }
+
     /// Whether somebody leads, so that no vote is given.
     pub(super) fn is_led(&self) -> bool {
         self.leaders().is_led(&(self.times)(), self.clock.now())
@@ -152,7 +179,9 @@ impl Door {
     }
 
     pub(super) fn answered_before(&self, term: Term) -> Duration {
-        self.answers().since(term, self.clock.now())
+        let mut answers = self.answers();
+        answers.hears_of(term);
+        answers.since(term, self.clock.now())
     }
 
     /// Where it reads this server's log from.

@@ -18,7 +18,7 @@ use openraft::{
     vote::RaftLeaderId,
 };
 use tasuki_core::{
-    ids::{Lineage, RaftId},
+    ids::{Lineage, RaftId, Term},
     membership::{alone::in_every_quorum, tie_break::OwnLog},
     planted::{self, Planted},
 };
@@ -132,6 +132,7 @@ impl RaftNode {
     }
 
     async fn append(&self, vote: Vote, after: Option<LogId>, entries: Vec<Entry>) -> Result<bool, String> {
+        self.door.hears_of(Term(vote.leader_id().term));
         let request = AppendEntriesRequest { vote, prev_log_id: after, entries, leader_commit: None };
         let answer = self.raft.append_entries(request).await.map_err(|error| error.to_string())?;
         Ok(matches!(answer, AppendEntriesResponse::Success))

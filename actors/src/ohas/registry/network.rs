@@ -15,7 +15,7 @@ use openraft::{
 };
 use serde::{Serialize, de::DeserializeOwned};
 use tasuki_core::{
-    ids::RaftId,
+    ids::{RaftId, Term},
     membership::gate::{Refused, Standing},
     timing::Timing,
 };
@@ -163,6 +163,7 @@ impl RaftNetworkV2<Registry> for Connection {
         rpc: VoteRequest<Registry>,
         option: RPCOption,
     ) -> Result<VoteResponse<Registry>, RPCError<Registry>> {
+        self.door.hears_of(Term(rpc.vote.leader_id().term));
         self.call(PeerMethod::Vote, RPCTypes::Vote, &rpc, for_a_vote(&option)).await
     }
 

@@ -3,6 +3,7 @@
 
 mod members;
 mod propose;
+mod roll;
 
 use std::{
     collections::BTreeMap,
@@ -148,16 +149,18 @@ impl RaftNode {
         Ok(term)
     }
 
-    /// Before an entry is written. Raft takes one only for [`RaftTimes::led`] after a quorum's last answer, and rounds are
-    /// further apart than that once `detect` was raised: then one more comes first. A leader whose rounds are not answered
-    /// sends none for this, so that others can be elected.
+    /// Before an entry is written. Raft takes one only for [`RaftTimes::led`] after a quorum's last answer to it, and its
+    /// rounds are further apart than that between roll calls, or once `detect` was raised: then one more comes first. A
+    /// leader whose rounds are not answered sends none for this, so that others can be elected.
     async fn be_answered(&self) {
         let led = Duration::from_millis(self.raft.config().election_timeout_max);
-        let between_rounds = led * 15 / 16..(self.times)().beat * (BEATS_A_ROUND + 1) + led / 4;
+        let between_rounds = (self.times)().beat * (BEATS_A_ROUND + 1) + led / 4;
         // The way to a far voter may be taken by another round, and this one's answer too old when it comes.
         for _ in 0..3 {
             let answered = self.raft.metrics().borrow_watched().last_quorum_acked;
-            let is_due = answered.is_some_and(|at| between_rounds.contains(&at.into_inner().elapsed()));
+            let is_due = answered.map(|at| at.into_inner().elapsed()).is_some_and(|ago| {
+                ago >= led * 15 / 16 && self.door.since_led().map_or(ago, |any| any.min(ago)) < between_rounds
+            });
             if !is_due || self.raft.get_read_linearizer(self.read_index()).await.is_err() {
                 return;
             }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
 use serde::{Serialize, de::DeserializeOwned};
 use tasuki_core::{
-    ids::RaftId,
+    ids::{RaftId, Term},
     membership::gate::{Call, Standing},
 };
 use tasuki_storage::raft_types::Registry;
@@ -66,6 +66,7 @@ impl RaftNode {
                     if self.door.is_led() && !body.leadership_transfer {
                         return self.no_vote().await;
                     }
+                    self.door.hears_of(Term(body.vote.leader_id().term));
                     let answer = raft.vote(body).await.map_err(|error| error.to_string())?;
                     if answer.vote_granted {
                         self.door.has_voted();

@@ -10,8 +10,7 @@ use std::{
 use async_trait::async_trait;
 use bytes::Bytes;
 use tasuki_core::{
-    config::HeartbeatPath,
-    ids::{NetworkName, ServerName},
+    ids::ServerName,
     membership::way::{self, Way, WayEvent},
     time::Timestamp,
 };
@@ -19,7 +18,7 @@ use tokio::sync::oneshot;
 
 use crate::{
     context::Context,
-    ohas::sync::links::{LinkMessage, send_over},
+    ohas::sync::links::{LinkMessage, heard_on, send_over},
     ports::{PeerAddress, PeerError, PeerMethod, PeerTransport},
 };
 
@@ -60,16 +59,9 @@ impl Signs {
 pub struct ByDatagram(pub Arc<Context>);
 
 impl ByDatagram {
-    /// The first network on which a server is heard.
-    fn path(&self, to: &ServerName) -> Option<NetworkName> {
-        let view = self.0.view.borrow();
-        let heard = view.peers.get(to)?.paths.iter().filter(|(_, path)| path.is_heard());
-        heard.map(|(name, _)| name).find(|name| !HeartbeatPath::is_evidence_only(name)).cloned()
-    }
-
     /// Sends it, and waits for the answer for a while.
     async fn send(&self, to: &ServerName, body: &Bytes, patience: Duration) -> Option<Bytes> {
-        let path = self.path(to)?;
+        let path = heard_on(&self.0, to)?;
         let (tell, answer) = oneshot::channel();
         let number = {
             let mut known = self.0.signs.known();

@@ -6,6 +6,7 @@
 
 mod asking;
 mod judging;
+mod rounds;
 mod setting;
 mod standing;
 
@@ -23,8 +24,8 @@ use tasuki_core::{
         hang::Watched,
         knob::Knob,
         lease::{
-            BEATS_A_ROUND, Grant, Grantor, GrantorAction, GrantorEvent, Holder, HolderAction, HolderEvent,
-            Request,
+            Grant, Grantor, GrantorAction, GrantorEvent, Holder, HolderAction, HolderEvent, Request,
+            roll::{RollEvent, Rolls},
         },
         respite::Respites,
         times::{self, Times, not_followed},
@@ -65,6 +66,8 @@ pub enum LeaseMsg {
     Renewed(PathKey, Grant),
     /// A round that was sent then was answered by a quorum in this term (R1, R3).
     Confirmed(Timestamp, Term),
+    /// Something has become of a roll call.
+    Roll(RollEvent),
     /// No round of a leader before this one, of this term, was sent after that (R2a).
     Youngest(Term, Timestamp),
     /// A server says that nothing runs any more of what it started before this incarnation (R21).
@@ -101,6 +104,8 @@ pub struct State {
     timing: Timing,
     rounds: Arc<tokio::sync::Semaphore>,
     last_round: Timestamp,
+    rolls: Rolls,
+    roll_late: Alarm,
     /// Calls for the own lease, and to whom: what the leader before has not answered holds up nothing.
     calls: (Option<ServerName>, Arc<tokio::sync::Semaphore>),
     beats: u64,
@@ -157,6 +162,8 @@ impl Actor for LeaseActor {
             timing,
             rounds,
             last_round: Timestamp(0),
+            rolls: Rolls::default(),
+            roll_late: Alarm::of(me.clone(), || LeaseMsg::Roll(RollEvent::Late)),
             calls: (None, Arc::new(tokio::sync::Semaphore::new(0))),
             beats: 0,
             sparing: false,
@@ -208,25 +215,10 @@ impl Actor for LeaseActor {
                 state.hold(&me, HolderEvent::Granted(grant));
             }
             LeaseMsg::Confirmed(sent, term) => {
-                // R3: the first answered round of a term proves that an entry of it is applied.
-                if state.grantor.term() != Some(term) {
-                    state.lead(&me, GrantorEvent::Elected(term));
-                    state.knob = Knob::new(state.context.ports.clock.now());
-                    state.ask_for_the_youngest(&me, term);
-                    state.context.tell("leading", "cluster", format!("leads the cluster in term {term}"));
-                    // Nothing is granted before the next round, and all leases are running out.
-                    state.beats = u64::from(BEATS_A_ROUND) - 1;
-                    state.round(&me);
-                } else {
-                    state.lead(&me, GrantorEvent::Confirmed { sent });
-                    if state.sparing {
-                        state.ask(&me);
-                    }
-                }
-                if let Some(raft) = &*state.context.raft.borrow() {
-                    raft.has_led(term, sent);
-                }
+                state.roll(&me, RollEvent::ByRaft);
+                state.confirmed(&me, sent, term);
             }
+            LeaseMsg::Roll(event) => state.roll(&me, event),
             LeaseMsg::Youngest(term, sent) => {
                 if state.grantor.term() == Some(term) {
                     state.lead(&me, GrantorEvent::Youngest(sent));
@@ -357,57 +349,6 @@ impl State {
                 self.context.tell("server-rests", format!("server/{server}"), text);
             }
         }
-    }
-
-    /// R1: asks the voters whether they still follow; the answer counts from this sending.
-    fn round(&mut self, me: &ActorRef<LeaseMsg>) {
-        let raft = self.context.raft.borrow().clone();
-        if let Some(raft) = &raft {
-            self.may_stand(raft, me);
-        }
-        let Some(raft) = raft.filter(|raft| raft.seems_leader()) else {
-            if self.grantor.term().is_some() {
-                self.lead(me, GrantorEvent::Deposed);
-                self.context.tell("deposed", "cluster", "leads the cluster no more");
-            }
-            return;
-        };
-        self.beats += 1;
-        if self.grantor.term().is_some() && !self.beats.is_multiple_of(BEATS_A_ROUND.into()) {
-            return;
-        }
-        // A round keeps the others from electing somebody else, as a beat of Raft does. Who keeps still
-        // leaves them the time for it between two.
-        let now = self.context.ports.clock.now();
-        let pause = if self.context.still.load(Ordering::Relaxed) {
-            self.timing.silence() + self.timing.election_step() * 2
-        } else {
-            Duration::ZERO
-        };
-        if now < self.last_round + pause {
-            return;
-        }
-        let Ok(permit) = self.rounds.clone().try_acquire_owned() else { return };
-        self.last_round = now;
-        let (me, sent, limit) = (me.clone(), now, self.timing.lease);
-        let known = self.grantor.term();
-        tokio::spawn(async move {
-            let round = tokio::time::timeout(limit, raft.confirm_leadership(known)).await;
-            if let Ok(Ok(term)) = round {
-                let _ = me.cast(LeaseMsg::Confirmed(sent, term));
-            }
-            drop(permit);
-        });
-    }
-
-    /// R2a: the voters know how long the leases of leaders before this one can last.
-    fn ask_for_the_youngest(&self, me: &ActorRef<LeaseMsg>, term: Term) {
-        let (context, me, limit) = (self.context.clone(), me.clone(), self.timing.lease);
-        tokio::spawn(async move {
-            if let Some(sent) = lease_call::youngest(context, term, limit).await {
-                let _ = me.cast(LeaseMsg::Youngest(term, sent)); // the actor may have ended
-            }
-        });
     }
 
     /// R4: a grant names the last entry of the leader's log at the moment of the asking.

@@ -11,11 +11,11 @@ use std::{
 use serde::{Deserialize, Serialize};
 use tasuki_core::{
     config::{HeartbeatPath, Role},
-    ids::{Incarnation, NetworkName, ServerName},
+    ids::{Incarnation, NetworkName, RaftId, ServerName},
     membership::{
         exchange::Exchange,
         gate::Standing,
-        lease::{Grant, Request},
+        lease::{Grant, Request, roll::Call},
         view::{GossipState, PathView, PeerView},
     },
     time::Timestamp,
@@ -80,6 +80,20 @@ pub enum LinkMessage {
         standing: Standing,
         /// The lease.
         grant: Grant,
+    },
+    /// A leader's roll call. Members of before level 10 do not know it.
+    Roll {
+        /// What is asked.
+        call: Call,
+        /// What the sender's log has (R15).
+        standing: Standing,
+    },
+    /// The answer to one.
+    Present {
+        /// To which.
+        call: Call,
+        /// Of which store (R23).
+        me: RaftId,
     },
 }
 
@@ -323,6 +337,13 @@ fn of<'a, T>(
 ) -> impl Iterator<Item = (&'a PathKey, &'a T)> {
     let first = (server.clone(), NetworkName::from(""));
     all.range(first..).take_while(move |((of, _), _)| of == server)
+}
+
+/// The first network on which a server is heard.
+pub fn heard_on(context: &Context, server: &ServerName) -> Option<NetworkName> {
+    let view = context.view.borrow();
+    let heard = view.peers.get(server)?.paths.iter().filter(|(_, path)| path.is_heard());
+    heard.map(|(name, _)| name).find(|name| !HeartbeatPath::is_evidence_only(name)).cloned()
 }
 
 /// Sends one message to a peer over one path.

@@ -10,6 +10,7 @@ use std::{
 use async_trait::async_trait;
 use tasuki_actors::{
     NodeHandle,
+    ohas::sync::links::LinkMessage,
     ports::{Datagram, LinkSocket, PeerAddress, PeerError, PeerMethod, PeerTransport},
 };
 use tasuki_core::ids::{NetworkName, ServerName};
@@ -34,6 +35,8 @@ struct Plugs {
 pub struct Sent {
     /// Datagrams: beats, signs of life, gossip.
     pub datagrams: u64,
+    /// Of these, Raft's own.
+    pub of_raft: u64,
     /// Calls, without their answers.
     pub calls: u64,
 }
@@ -177,7 +180,9 @@ impl LinkSocket for Socket {
     fn send(&self, to: &ServerName, path: &NetworkName, body: &[u8]) {
         let way = self.wire.way(&self.me, to, body.len());
         let mut plugs = self.wire.plugs();
-        plugs.sent.entry(self.me.clone()).or_default().datagrams += 1;
+        let sent = plugs.sent.entry(self.me.clone()).or_default();
+        sent.datagrams += 1;
+        sent.of_raft += u64::from(matches!(postcard::from_bytes(body), Ok(LinkMessage::Sign { .. })));
         if plugs.cut.contains(path) || !plugs.reaches(&self.me, to) {
             return;
         }

@@ -24,23 +24,41 @@ pub struct Answers {
     /// answered before.
     older: Timestamp,
     terms: BTreeMap<Term, Timestamp>,
+    /// The highest term that Raft here may have taken up, or is about to.
+    newest: Term,
 }
 
 impl Answers {
     /// Nothing has been answered since this server's start.
     #[must_use]
     pub fn new(now: Timestamp) -> Self {
-        Self { older: now, terms: BTreeMap::new() }
+        Self { older: now, terms: BTreeMap::new(), newest: Term(0) }
     }
 
     /// A leader of this term has called, or this server has led in it.
     pub fn note(&mut self, term: Term, now: Timestamp) {
+        self.hears_of(term);
         let last = self.terms.entry(term).or_insert(now);
         *last = now.max(*last);
         while self.terms.len() > TERMS {
             let forgotten = self.terms.pop_first().map(|(_, at)| at);
             self.older = self.older.max(forgotten.unwrap_or_default());
         }
+    }
+
+    /// Before a vote of this term is asked for, here or from here, and before its leader is told anything.
+    pub fn hears_of(&mut self, term: Term) {
+        self.newest = self.newest.max(term);
+    }
+
+    /// Whether a roll call of this term's leader is answered, which is noted then. What Raft says of itself may be a step
+    /// behind what it has done, so everything that could take it to a newer term passes here first.
+    pub fn follows(&mut self, term: Term, now: Timestamp) -> bool {
+        let follows = term >= self.newest;
+        if follows {
+            self.note(term, now);
+        }
+        follows
     }
 
     /// Leadership is handed to this server: the one before may grant leases to the last.
@@ -100,6 +118,19 @@ mod tests {
         assert_eq!(ago(&answers, 5), 200, "forgotten terms count as the youngest of them");
         answers.handed_over(ms(990));
         assert_eq!(ago(&answers, 4), 10);
+    }
+
+    #[test]
+    fn r11_no_roll_call_is_answered_once_a_newer_term_was_heard_of() {
+        let mut answers = Answers::new(ms(0));
+        assert!(answers.follows(Term(3), ms(100)));
+        answers.hears_of(Term(4));
+        assert!(!answers.follows(Term(3), ms(200)));
+        assert_eq!(answers.since(Term(4), ms(1000)).as_millis(), 900, "the one that was answered counts");
+        assert!(answers.follows(Term(4), ms(300)));
+        answers.note(Term(5), ms(400));
+        answers.hears_of(Term(2));
+        assert!(!answers.follows(Term(4), ms(500)));
     }
 
     #[test]

@@ -14,6 +14,7 @@
 pub mod answers;
 mod grantor;
 mod holder;
+pub mod roll;
 
 pub use grantor::{Grantor, GrantorAction, GrantorEvent};
 pub use holder::{Holder, HolderAction, HolderEvent};

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use openraft::{ChangeMembers, async_runtime::WatchReceiver, raft::Precondition};
-use tasuki_core::ids::RaftId;
+use tasuki_core::ids::{RaftId, Term};
 use tasuki_storage::raft_types::Member;
 
 use super::{
@@ -89,6 +89,8 @@ impl RaftNode {
     /// # Errors
     /// When Raft has stopped.
     pub async fn transfer_leadership(&self, to: RaftId) -> Result<(), String> {
+        // Raft makes no round from now on, so that somebody is elected in any case; nor may roll calls count.
+        self.door.hears_of(Term(self.raft.metrics().borrow_watched().current_term + 1));
         self.raft.trigger().transfer_leader(to.0).await.map_err(|error| error.to_string())
     }
 }

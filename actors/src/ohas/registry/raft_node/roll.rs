@@ -1,0 +1,43 @@
+//! What a [roll call](tasuki_core::membership::lease::roll) needs to know of Raft. Nothing here waits for it.
+
+use std::collections::BTreeMap;
+
+use openraft::async_runtime::WatchReceiver;
+use tasuki_core::{
+    ids::{RaftId, ServerName},
+    membership::{
+        gate::{self, Standing},
+        lease::roll::Call,
+    },
+};
+
+use super::RaftNode;
+
+impl RaftNode {
+    /// The last entry of this server's log and the other voters, if all of the log is applied and the voters do not change.
+    #[must_use]
+    pub fn stands_still(&self) -> Option<(u64, BTreeMap<RaftId, ServerName>)> {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let log =
+            metrics.last_applied.map(|id| id.index()).filter(|at| Some(*at) == metrics.last_log_index)?;
+        let membership = metrics.membership_config.membership();
+        let [voters] = &membership.get_joint_config()[..] else { return None };
+        let others = voters.iter().filter(|id| **id != self.id.0);
+        let others = others.map(|id| Some((RaftId(*id), membership.get_node(id)?.server.clone())));
+        Some((log, others.collect::<Option<_>>()?)).filter(|_| voters.contains(&self.id.0))
+    }
+
+    /// Whether this server answers another one's roll call: as which store, then.
+    #[must_use]
+    pub fn answers(&self, call: Call, from: Standing) -> Option<RaftId> {
+        let admitted = self.is_told && self.door.admit(gate::Call::Append, from).is_ok();
+        (admitted && self.door.follows(call, from.me)).then_some(self.id)
+    }
+
+    /// Whether it answers its own.
+    #[must_use]
+    pub fn answers_itself(&self, call: Call) -> bool {
+        self.seems_leader() && !self.on_hold() && self.door.follows(call, self.id)
+    }
+}

@@ -1,0 +1,139 @@
+//! The leader's rounds (R1): by Raft, or as roll calls, as the core's [`roll`](tasuki_core::membership::lease::roll) says.
+
+use std::{sync::atomic::Ordering, time::Duration};
+
+use ractor::ActorRef;
+use tasuki_core::{
+    ids::Term,
+    membership::{
+        knob::Knob,
+        lease::{
+            BEATS_A_ROUND, GrantorEvent,
+            roll::{RollAction, RollEvent},
+        },
+    },
+    time::Timestamp,
+};
+
+use super::{LeaseMsg, State};
+use crate::ohas::{
+    registry::raft_node::RaftNode,
+    sync::{
+        lease_call,
+        links::{LinkMessage, heard_on, send_over},
+    },
+};
+
+impl State {
+    /// R1: asks the voters whether they still follow; the answer counts from this sending.
+    pub(super) fn round(&mut self, me: &ActorRef<LeaseMsg>) {
+        let raft = self.context.raft.borrow().clone();
+        if let Some(raft) = &raft {
+            self.may_stand(raft, me);
+        }
+        let Some(raft) = raft.filter(|raft| raft.seems_leader()) else {
+            if self.grantor.term().is_some() {
+                self.lead(me, GrantorEvent::Deposed);
+                self.context.tell("deposed", "cluster", "leads the cluster no more");
+            }
+            return;
+        };
+        self.beats += 1;
+        if self.grantor.term().is_some() && !self.beats.is_multiple_of(BEATS_A_ROUND.into()) {
+            return;
+        }
+        // A round keeps the others from electing somebody else, as a beat of Raft does. Who keeps still
+        // leaves them the time for it between two.
+        let still = self.context.still.load(Ordering::Relaxed);
+        let pause =
+            if still { self.timing.silence() + self.timing.election_step() * 2 } else { Duration::ZERO };
+        if self.context.ports.clock.now() >= self.last_round + pause {
+            let roll_call = self.roll_call(&raft).filter(|_| !still);
+            self.roll(me, roll_call.unwrap_or(RollEvent::DueForRaft));
+        }
+    }
+
+    /// The round that is due, if it could be a roll call. Witnesses go by Raft's timers, and have to hear Raft.
+    fn roll_call(&self, raft: &RaftNode) -> Option<RollEvent> {
+        let term = self.grantor.term().filter(|_| self.sparing)?;
+        let (log, others) = raft.stands_still()?;
+        let registry = self.context.registry.borrow();
+        let is_server =
+            |name| registry.servers.get(name).is_some_and(|it| it.config.value.role.runs_groups());
+        others.values().all(is_server).then_some(RollEvent::Due { term, log, others })
+    }
+
+    pub(super) fn roll(&mut self, me: &ActorRef<LeaseMsg>, event: RollEvent) {
+        let Some(raft) = self.context.raft.borrow().clone() else { return };
+        for action in self.rolls.on(event, self.context.ports.clock.now()) {
+            match action {
+                RollAction::Raft => self.by_raft(me, raft.clone()),
+                RollAction::Ask(call, voters) => {
+                    self.last_round = call.sent;
+                    self.roll_late.set(Some(self.timing.beat / 4));
+                    let message = LinkMessage::Roll { call, standing: raft.standing() };
+                    for voter in &voters {
+                        if let Some(path) = heard_on(&self.context, voter) {
+                            send_over(&self.context, voter, &path, &message);
+                        }
+                    }
+                }
+                RollAction::Again(call, voters) => {
+                    let message = LinkMessage::Roll { call, standing: raft.standing() };
+                    voters.iter().for_each(|voter| self.links.send(&self.context, voter, &message));
+                }
+                RollAction::Quorum(call) => {
+                    if self.grantor.term() == Some(call.term) && raft.answers_itself(call) {
+                        self.confirmed(me, call.sent, call.term);
+                    }
+                }
+                RollAction::Complete => self.roll_late.set(None),
+            }
+        }
+    }
+
+    fn by_raft(&mut self, me: &ActorRef<LeaseMsg>, raft: RaftNode) {
+        let Ok(permit) = self.rounds.clone().try_acquire_owned() else { return };
+        self.last_round = self.context.ports.clock.now();
+        let (me, sent, limit, known) = (me.clone(), self.last_round, self.timing.lease, self.grantor.term());
+        tokio::spawn(async move {
+            let round = tokio::time::timeout(limit, raft.confirm_leadership(known)).await;
+            if let Ok(Ok(term)) = round {
+                let _ = me.cast(LeaseMsg::Confirmed(sent, term));
+            }
+            drop(permit);
+        });
+    }
+
+    /// A quorum has answered the round that was sent then.
+    pub(super) fn confirmed(&mut self, me: &ActorRef<LeaseMsg>, sent: Timestamp, term: Term) {
+        // R3: the first answered round of a term proves that an entry of it is applied.
+        if self.grantor.term() != Some(term) {
+            self.lead(me, GrantorEvent::Elected(term));
+            self.knob = Knob::new(self.context.ports.clock.now());
+            self.ask_for_the_youngest(me, term);
+            self.context.tell("leading", "cluster", format!("leads the cluster in term {term}"));
+            // Nothing is granted before the next round, and all leases are running out.
+            self.beats = u64::from(BEATS_A_ROUND) - 1;
+            self.round(me);
+        } else {
+            self.lead(me, GrantorEvent::Confirmed { sent });
+            if self.sparing {
+                self.ask(me);
+            }
+        }
+        if let Some(raft) = &*self.context.raft.borrow() {
+            raft.has_led(term, sent);
+        }
+    }
+
+    /// R2a: the voters know how long the leases of leaders before this one can last.
+    fn ask_for_the_youngest(&self, me: &ActorRef<LeaseMsg>, term: Term) {
+        let (context, me, limit) = (self.context.clone(), me.clone(), self.timing.lease);
+        tokio::spawn(async move {
+            if let Some(sent) = lease_call::youngest(context, term, limit).await {
+                let _ = me.cast(LeaseMsg::Youngest(term, sent)); // the actor may have ended
+            }
+        });
+    }
+}
