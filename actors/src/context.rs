@@ -298,7 +298,11 @@ impl Context {
     #[must_use]
     pub fn shortest_timing(&self) -> Timing {
         let timing = self.timing();
-        if timing.automatic { Timing::automatic(knob::LEAST, timing.watchdog) } else { timing }
+        if !timing.automatic {
+            return timing;
+        }
+        let allowed = self.options.role.runs_groups().then(|| knob::allowed(&self.config().settings));
+        Timing::automatic(allowed.map_or(knob::LEAST, |least| least.min(knob::LEAST)), timing.watchdog)
     }
 
     /// The lease ends then, or is given back.

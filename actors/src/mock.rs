@@ -56,6 +56,7 @@ pub fn config(networks: &[(&str, u8, NetworkUse)]) -> ClusterConfig {
             name: "mock".into(),
             comment: String::new(),
             timing: Timing::from_detect(Duration::from_secs(1)),
+            least_detect: None,
             startup_wait: Duration::ZERO,
             networks: networks.iter().map(|(name, n, u)| ((*name).into(), network(*n, *u))).collect(),
             heartbeats: networks.iter().map(|(name, ..)| path(name)).collect(),

@@ -4,8 +4,8 @@
 //! `cargo bench -p tasuki-tests --bench failover`. `TASUKI_ROUNDS` says how often each fault happens
 //! (10 by default), `TASUKI_BUSY_SECONDS` how long each setting is watched for false alarms (60),
 //! `TASUKI_FAULTS` which faults happen, by parts of their names, `TASUKI_PARTS` which of
-//! formation, costs, monitors, default and tight are wanted, and whether `joins` and `sizes` are: clusters of as many
-//! servers as `TASUKI_SIZES` says (3,8,16).
+//! formation, costs, monitors, default and tight are wanted, and whether these are: `least`, a cluster that may
+//! go down to 200 ms by itself; `joins`; and `sizes`, clusters of as many servers as `TASUKI_SIZES` says (3,8,16).
 
 use std::{
     collections::BTreeMap,
@@ -64,7 +64,11 @@ fn run() -> io::Result<()> {
             "monitors" => monitors()?,
             "sizes" => by_size(rounds)?,
             "joins" => joins(rounds)?,
-            "default" => by_default(rounds, busy)?,
+            "default" => by_itself(Make::automatic()?, rounds, busy, Duration::from_secs(1))?,
+            "least" => {
+                let least = Make { least: Duration::from_millis(TIGHT[0]), ..Make::automatic()? };
+                by_itself(least, rounds, busy, Duration::from_millis(100))?;
+            }
             "tight" => match tightest(busy)? {
                 Some(tightest) => {
                     faults(&tightest, rounds)?;
@@ -211,15 +215,15 @@ fn joins(rounds: u64) -> io::Result<()> {
     Ok(())
 }
 
-/// A cluster that says nothing of `detect`, once it has found its value.
-fn by_default(rounds: u64, busy: Duration) -> io::Result<()> {
-    let cluster = Cluster::start(Make::automatic()?)?;
+/// A cluster that sets `detect` itself, once it has found its value; then keepalived with this interval.
+fn by_itself(make: Make, rounds: u64, busy: Duration, advert: Duration) -> io::Result<()> {
+    let cluster = Cluster::start(make)?;
     cluster.await_least_detect()?;
     faults(&cluster, rounds)?;
     head_of_alarms(busy);
     is_calm_when_busy(&cluster, busy)?;
     drop(cluster);
-    keepalived(Duration::from_secs(1), rounds)
+    keepalived(advert, rounds)
 }
 
 fn keepalived(advert: Duration, rounds: u64) -> io::Result<()> {

@@ -30,7 +30,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use tasuki_core::{membership::knob::LEAST, timing::Timing};
+use tasuki_core::timing::Timing;
 use tasuki_proto::v1 as wire;
 
 pub use self::make::{Groups, Make, Version, program, programs};
@@ -434,7 +434,7 @@ impl Cluster {
     /// When the first server does not answer.
     pub fn await_least_detect(&self) -> io::Result<Duration> {
         let began = Instant::now();
-        while self.make.automatic && self.detect()? > LEAST && began.elapsed() < LIMIT {
+        while self.make.automatic && self.detect()? > self.make.least && began.elapsed() < LIMIT {
             std::thread::sleep(self.make.detect);
         }
         self.await_settled_times();

@@ -130,6 +130,7 @@ fn config() -> ClusterConfig {
             name: "prop".into(),
             comment: String::new(),
             timing: Timing::from_detect(Duration::from_secs(1)),
+            least_detect: None,
             startup_wait: Duration::ZERO,
             networks: BTreeMap::new(),
             heartbeats: Vec::new(),

@@ -88,6 +88,7 @@ pub(crate) fn assemble(draft: Draft) -> Option<(ClusterConfig, ScriptSpans)> {
         name: cluster.name?.into_inner(),
         comment: cluster.comment,
         timing: cluster.timing?,
+        least_detect: cluster.least_detect,
         startup_wait: cluster.startup_wait,
         networks,
         heartbeats: heartbeats.collect::<Option<_>>()?,

@@ -87,6 +87,7 @@ pub(crate) struct ClusterDraft {
     pub(crate) name: Option<Name>,
     pub(crate) comment: String,
     pub(crate) timing: Option<Timing>,
+    pub(crate) least_detect: Option<Duration>,
     pub(crate) startup_wait: Duration,
     pub(crate) on_hang: OnHang,
     pub(crate) port: u16,

@@ -194,6 +194,7 @@ fn build(
         name,
         comment: about,
         timing,
+        least_detect: None,
         startup_wait,
         networks: numbered()
             .map(|(number, (v6, mirror))| {

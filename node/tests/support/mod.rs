@@ -107,6 +107,7 @@ pub fn config() -> ClusterConfig {
             name: "demo".into(),
             comment: String::new(),
             timing: Timing::from_detect(Duration::from_secs(1)),
+            least_detect: None,
             startup_wait: Duration::from_secs(10),
             networks: networks
                 .into_iter()

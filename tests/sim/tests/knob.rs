@@ -12,27 +12,76 @@ use tasuki_sim::twin::{Twin, config, servers};
 use tokio::time::{Instant, sleep, sleep_until};
 
 const LEAST: Duration = Duration::from_millis(500);
+const SHORTEST: Duration = Duration::from_millis(200);
 
 fn detect(state: &State) -> Duration {
     state.timing().map_or(Duration::ZERO, |timing| timing.detect)
 }
 
-async fn calm_cluster() -> Twin {
+fn automatic(least: Option<Duration>) -> ClusterConfig {
     let mut config = config(3, Duration::from_secs(1));
-    config.settings.timing.automatic = true;
-    let twin = Twin::form(config).await;
+    (config.settings.timing.automatic, config.settings.least_detect) = (true, least);
+    config
+}
+
+async fn calm_cluster() -> Twin {
+    calm_down_to(None).await
+}
+
+async fn calm_down_to(least: Option<Duration>) -> Twin {
+    let twin = Twin::form(automatic(least)).await;
     twin.until_whole().await;
     twin.until_online("web", &servers(&["kiki"])).await;
-    sleep(Duration::from_secs(60)).await;
-    twin.until("nobody is late, so `detect` is as small as it gets", |state| detect(state) == LEAST).await;
+    sleep(Duration::from_secs(if least.is_some() { 120 } else { 60 })).await;
+    let is_least = |state: &State| detect(state) == least.unwrap_or(LEAST);
+    twin.until("nobody is late, so `detect` is as small as it gets", is_least).await;
     sleep(LEAST * 4).await; // the old times count for a while
     twin
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_calm_cluster_takes_over_within_its_least_time_whoever_led() {
+    takes_over(None).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn so_does_one_that_may_go_down_to_200_ms() {
+    takes_over(Some(SHORTEST)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn nodes_that_run_get_more_time_at_once_and_not_less_than_they_were_started_for() {
     let twin = calm_cluster().await;
-    let timing = Timing::automatic(LEAST, Duration::ZERO);
+    let kiki = "kiki".into();
+    twin.command(&kiki, Command::SetConfig { config: automatic(Some(SHORTEST)) }).await;
+    sleep(Duration::from_secs(35)).await;
+    assert_eq!(detect(&twin.newest()), LEAST);
+    let more = Duration::from_secs(3);
+    twin.command(&kiki, Command::SetConfig { config: automatic(Some(more)) }).await;
+    sleep(LEAST).await;
+    assert_eq!((detect(&twin.newest()), twin.machine(&kiki).starts()), (more, 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn r11_while_the_log_stands_still_raft_is_hardly_woken_and_an_entry_waits_for_nothing() {
+    let twin = calm_cluster().await;
+    let leader = twin.leader().unwrap();
+    let before = twin.sent(&leader).of_raft;
+    sleep(Duration::from_secs(10)).await;
+    let signs = twin.sent(&leader).of_raft - before;
+    assert!((2..=10).contains(&signs), "{signs} for a hundred rounds to two voters");
+    for moment in 0..20 {
+        sleep(Duration::from_millis(1000 + moment * 55)).await;
+        let (began, mut config) = (Instant::now(), automatic(None));
+        config.settings.comment = moment.to_string();
+        twin.command(&leader, Command::SetConfig { config }).await;
+        assert!(began.elapsed() < Duration::from_millis(10), "{:?}", began.elapsed());
+    }
+}
+
+async fn takes_over(least: Option<Duration>) {
+    let twin = calm_down_to(least).await;
+    let timing = Timing::automatic(least.unwrap_or(LEAST), Duration::ZERO);
     for led in [false, true] {
         let leader = twin.leader().unwrap();
         let lost = if led { leader } else { twin.others(&leader).remove(0) };
@@ -51,7 +100,7 @@ async fn a_calm_cluster_takes_over_within_its_least_time_whoever_led() {
         twin.until_whole().await;
         sleep(LEAST * 6).await; // it began with a second, and may lead next
     }
-    assert_eq!(detect(&twin.newest()), LEAST, "a server that was lost says nothing about the others");
+    assert_eq!(detect(&twin.newest()), timing.detect, "a server that was lost says nothing about the others");
 }
 
 #[tokio::test(start_paused = true)]
@@ -133,7 +182,7 @@ async fn r9_a_new_leader_waits_for_leases_from_before_detect_was_lowered() {
 
 /// With the least `detect`, the leader or another server is lost at every moment of a round: what runs elsewhere goes on.
 pub async fn nothing_else_stops(mut config: ClusterConfig) {
-    config.settings.timing = knob::timing(LEAST, &config.settings);
+    config.settings.timing = knob::timing(knob::allowed(&config.settings), &config.settings);
     let (kiki, lala) = ("kiki".into(), "lala".into());
     for (lost, stays) in [(&kiki, &lala), (&lala, &kiki)] {
         for moment in [1, 4, 30, 55, 99] {
@@ -155,7 +204,8 @@ pub async fn nothing_else_stops(mut config: ClusterConfig) {
 
 #[tokio::test(start_paused = true)]
 async fn r9_with_the_least_detect_a_loss_stops_nothing_on_the_others() {
-    nothing_else_stops(config(3, LEAST)).await;
+    nothing_else_stops(automatic(None)).await;
+    nothing_else_stops(automatic(Some(SHORTEST))).await;
 }
 
 #[tokio::test(start_paused = true)]

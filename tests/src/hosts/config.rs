@@ -1,5 +1,7 @@
 //! The configuration of a cluster of the laboratory.
 
+use tasuki_core::membership::knob::LEAST;
+
 use super::{Cluster, GROUP, Groups, NAMES, floating};
 use crate::network::Network;
 
@@ -29,7 +31,7 @@ impl Cluster {
             r#"[cluster]
 name = "hosts"
 detect = "{detect}"
-{cluster}
+{least}{cluster}
 [[network]]
 name = "public"
 subnet = "10.77.0.0/24"
@@ -51,6 +53,10 @@ network = "public"
             detect = match self.make.automatic {
                 true => "auto".to_owned(),
                 false => format!("{}ms", self.make.detect.as_millis()),
+            },
+            least = match self.make.least {
+                LEAST => String::new(),
+                least => format!("least_detect = \"{}ms\"\n", least.as_millis()),
             },
             cluster = self.make.cluster,
         )

@@ -2,6 +2,8 @@
 
 use std::{io, path::PathBuf, time::Duration};
 
+use tasuki_core::membership::knob::LEAST;
+
 use super::SERVERS;
 
 /// What a cluster is made with.
@@ -11,6 +13,8 @@ pub struct Make {
     pub detect: Duration,
     /// The cluster sets the knob itself.
     pub automatic: bool,
+    /// Down to this, then.
+    pub least: Duration,
     /// Its program.
     pub program: PathBuf,
     /// How many servers: at most as many as there are [`NAMES`](super::NAMES).
@@ -70,7 +74,8 @@ impl Make {
         let (servers, groups) = (SERVERS.len(), Groups::One);
         let (cluster, group) = (String::new(), String::new());
         let (program, service, nice, hold) = (program()?, None, 0, None);
-        Ok(Self { detect, automatic: false, program, servers, groups, cluster, group, service, nice, hold })
+        let (automatic, least) = (false, LEAST);
+        Ok(Self { detect, automatic, least, program, servers, groups, cluster, group, service, nice, hold })
     }
 
     /// The same with what a cluster gets that says nothing of `detect`.

@@ -83,6 +83,9 @@ pub struct ClusterSettings {
     pub comment: String,
     /// Every time, derived from `detect`.
     pub timing: Timing,
+    /// The smallest `detect` that the cluster may set by itself, where that is not the usual one.
+    #[serde(with = "millis::optional", default, skip_serializing_if = "Option::is_none")]
+    pub least_detect: Option<Duration>,
     /// How long a cold start waits for a group's home server before another one is chosen.
     #[serde(with = "millis")]
     pub startup_wait: Duration,

@@ -13,17 +13,19 @@ use serde::{Deserialize, Serialize};
 use crate::{
     config::{ClusterSettings, TieBreak},
     ids::ServerName,
+    registry::{State, state::ServerEntry},
     time::{Timestamp, millis},
     timing::Timing,
 };
 
-/// Below this a beat costs more than the time that it saves; who wants less says so.
+/// Below this beats cost more than the time that they save, and few resources stop within the guard's budget; who wants less
+/// says so (`least_detect`).
 pub const LEAST: Duration = Duration::from_millis(500);
 /// One of two servers has to find the other lost, ask the tie-break and be elected before its own lease ends. How long that
 /// takes shows in no renewal.
 const LEAST_WITH_TIE_BREAK: Duration = Duration::from_secs(1);
 /// What it can be set to, in milliseconds.
-const VALUES: [u64; 9] = [500, 700, 1000, 1500, 2000, 3000, 5000, 7000, 10_000];
+const VALUES: [u64; 11] = [200, 300, 500, 700, 1000, 1500, 2000, 3000, 5000, 7000, 10_000];
 /// At first it is lowered after so long without a late renewal.
 const CALM: Duration = Duration::from_secs(30);
 /// After it had to be raised; twice as long each time.
@@ -87,19 +89,38 @@ pub fn room(detect: Duration) -> Duration {
     timing.lease.saturating_sub(timing.beat * 3)
 }
 
-/// The least value for such a cluster.
+/// The least value that the settings allow.
 #[must_use]
-pub fn least(settings: &ClusterSettings) -> Duration {
-    if settings.votes.tie_break == TieBreak::None { LEAST } else { LEAST_WITH_TIE_BREAK }
+pub fn allowed(settings: &ClusterSettings) -> Duration {
+    let said = settings.least_detect.unwrap_or(LEAST);
+    if settings.votes.tie_break == TieBreak::None { said } else { said.max(LEAST_WITH_TIE_BREAK) }
+}
+
+/// The least value for this cluster now. Raft knows from its start how short its times can become, so less than [`LEAST`]
+/// needs servers that have all been started since that is allowed; and no witness, which goes by Raft's own timers.
+#[must_use]
+pub fn least(registry: &State) -> Duration {
+    let Some(now) = registry.settings.as_ref().map(|settings| allowed(&settings.value)) else { return LEAST };
+    if now >= LEAST {
+        return now;
+    }
+    let versions = registry.versions.iter().rev();
+    let since = versions.take_while(|version| allowed(&version.config.settings) <= now).last();
+    let is_ready = |(name, server): (&ServerName, &ServerEntry)| {
+        let up = registry.presence(name).filter(|presence| presence.up);
+        let has_started = up.is_none_or(|up| since.is_some_and(|since| up.started > since.revision));
+        has_started && server.config.value.role.runs_groups()
+    };
+    if registry.servers.iter().all(is_ready) { now } else { LEAST }
 }
 
 /// The times of such a cluster when it is set to this. One that breaks ties does without no beat.
 #[must_use]
 pub fn timing(detect: Duration, settings: &ClusterSettings) -> Timing {
-    let times = Timing::automatic(detect.max(least(settings)), settings.timing.watchdog);
     if settings.votes.tie_break == TieBreak::None {
-        return times;
+        return Timing::automatic(detect, settings.timing.watchdog);
     }
+    let times = Timing::automatic(detect.max(LEAST_WITH_TIE_BREAK), settings.timing.watchdog);
     let Timing { detect, watchdog, clock_margin, automatic, .. } = times;
     Timing { watchdog, clock_margin, automatic, ..Timing::from_detect(detect) }
 }
@@ -110,7 +131,8 @@ pub fn above(detect: Duration) -> Option<Duration> {
     values().find(|value| *value > detect)
 }
 
-fn values() -> impl DoubleEndedIterator<Item = Duration> {
+/// What it can be set to, from the least one on.
+pub fn values() -> impl DoubleEndedIterator<Item = Duration> {
     VALUES.into_iter().map(Duration::from_millis)
 }
 
@@ -144,6 +166,10 @@ impl Knob {
 
     /// What it is to be set to instead of this.
     pub fn decide(&mut self, present: &Setting, least: Duration, now: Timestamp) -> Option<Setting> {
+        if present.detect < least {
+            *self = Self::new(now);
+            return Some(Setting { detect: least, calm: present.calm, late: None });
+        }
         let by = self.worst.as_ref().map_or(Duration::ZERO, |late| late.by);
         if by >= room(present.detect) / 2 {
             let late = self.worst.take();
@@ -203,6 +229,20 @@ mod tests {
     }
 
     #[test]
+    fn it_goes_as_far_down_as_it_is_allowed_and_up_at_once_when_that_is_more() {
+        let (mut knob, mut set) = (Knob::new(at(0)), Setting::first(ms(500)));
+        let mut values = Vec::new();
+        for second in 0..300 {
+            let least = if second < 200 { ms(200) } else { ms(3000) };
+            if let Some(next) = knob.decide(&set, least, at(second * 1000)) {
+                values.push((second, next.detect.as_millis()));
+                set = next;
+            }
+        }
+        assert_eq!(values, [(30, 300), (60, 200), (200, 3000)]);
+    }
+
+    #[test]
     fn it_is_raised_at_once_and_lowered_after_a_longer_time_each_time() {
         let (mut knob, set) = (Knob::new(at(0)), Setting { detect: ms(500), ..Setting::first(ms(500)) });
         knob.late(late(124), at(10_000));
@@ -243,6 +283,6 @@ mod tests {
             assert!(Timing::automatic(value, Duration::ZERO).lease > room(value));
             assert!(room(value) * 2 / 5 < room(value) / 2, "what was raised is not tight at once");
         }
-        assert_eq!(values().next(), Some(LEAST));
+        assert!(values().any(|value| value == LEAST));
     }
 }

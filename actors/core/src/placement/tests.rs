@@ -79,6 +79,7 @@ fn config(change: impl FnOnce(&mut GroupConfig)) -> ClusterConfig {
             name: "test".into(),
             comment: String::new(),
             timing: Timing::from_detect(Duration::from_secs(1)),
+            least_detect: None,
             startup_wait: Duration::from_secs(5),
             networks: BTreeMap::new(),
             heartbeats: Vec::new(),

@@ -181,7 +181,8 @@ pub fn of_config(config: &ClusterConfig) -> Level {
     let promoters = config.resources.values().filter(|alone| alone.resource.kind.promotes().is_some());
     let promoters = promoters.map(|_| Level::ACCESS);
     let notices = (!config.settings.notify.is_empty()).then_some(Level::SHARED);
-    monitors.chain(resources).chain(promoters).chain(notices).fold(Level::BASE, Level::max)
+    let least = config.settings.least_detect.map(|_| Level::KNOB);
+    monitors.chain(resources).chain(promoters).chain(notices).chain(least).fold(Level::BASE, Level::max)
 }
 
 impl FailureKind {

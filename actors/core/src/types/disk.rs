@@ -219,6 +219,7 @@ mod tests {
                 name: "test".into(),
                 comment: String::new(),
                 timing: Timing::from_detect(Duration::from_secs(1)),
+                least_detect: None,
                 startup_wait: Duration::ZERO,
                 networks: BTreeMap::new(),
                 heartbeats: Vec::new(),

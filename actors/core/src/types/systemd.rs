@@ -165,6 +165,7 @@ mod tests {
                 name: "test".into(),
                 comment: String::new(),
                 timing: Timing::from_detect(std::time::Duration::from_secs(1)),
+                least_detect: None,
                 startup_wait: std::time::Duration::ZERO,
                 networks: BTreeMap::new(),
                 heartbeats: Vec::new(),

@@ -70,6 +70,7 @@ pub fn cluster(servers: usize) -> ClusterConfig {
             name: "plain".into(),
             comment: String::new(),
             timing: Timing::from_detect(Duration::from_secs(1)),
+            least_detect: None,
             startup_wait: Duration::ZERO,
             networks: BTreeMap::new(),
             heartbeats: Vec::new(),

@@ -39,6 +39,7 @@ pub fn read(head: &str) -> ClusterConfig {
             name: "golden".into(),
             comment: String::new(),
             timing: Timing::from_detect(Duration::from_secs(1)),
+            least_detect: None,
             startup_wait: Duration::ZERO,
             networks: BTreeMap::new(),
             heartbeats: Vec::new(),

@@ -144,6 +144,7 @@ pub fn config(choice: u8, more: u8) -> ClusterConfig {
             name: if bit(6) { "one" } else { "two" }.into(),
             comment: String::new(),
             timing: Timing::from_detect(Duration::from_secs(1)),
+            least_detect: None,
             startup_wait: Duration::from_secs(5),
             networks: BTreeMap::new(),
             heartbeats: Vec::new(),

@@ -486,6 +486,7 @@ fn cluster_fields() -> Vec<Field> {
     let more = of(
         title,
         [
+            ("least_detect", Input::Time),
             ("startup_wait", Input::Time),
             ("on_hang", one(&cluster::ON_HANG)),
             ("witness", Input::Text),

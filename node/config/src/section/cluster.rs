@@ -3,7 +3,8 @@
 //! | key | meaning | default |
 //! |---|---|---|
 //! | `name`, `comment` | | name needed |
-//! | `detect` | about how long a lost server goes unnoticed: every other time follows from it; `auto`: as short as these servers can keep, half a second at the least; at most `10m` | `auto` |
+//! | `detect` | about how long a lost server goes unnoticed: every other time follows from it; `auto`: as short as these servers can keep; at most `10m` | `auto` |
+//! | `least_detect` | the shortest that `auto` may choose, from `200ms` to `10s`; a second at the least with a tie-break | `500ms` |
 //! | `timing` | single times otherwise than they follow, see below | from `detect` |
 //! | `startup_wait` | at a cold start a group waits so long for its home server before another one is taken | `30s` |
 //! | `on_hang` | a server on which Tasuki itself hangs: all that it runs is killed (`stop`), or its machine is reset (`reset`) | `stop` |
@@ -27,6 +28,7 @@ use std::time::Duration;
 
 use tasuki_core::{
     config::OnHang,
+    membership::knob,
     timing::{Timing, TimingError},
 };
 use toml::Spanned;
@@ -52,10 +54,13 @@ const LONGEST_DETECT: Duration = Duration::from_secs(600);
 pub(crate) fn read(mut section: Section<'_>, user_space: UserSpace) -> ClusterDraft {
     section.what = "[cluster]".to_owned();
     section.need("name", "name = \"…\"");
+    let (name, comment) = (section.string("name"), section.comment());
+    let timing = read_timing(&section, user_space.watchdog);
     let draft = ClusterDraft {
-        name: section.string("name"),
-        comment: section.comment(),
-        timing: read_timing(&section, user_space.watchdog),
+        name,
+        comment,
+        least_detect: least_detect(&section, timing.as_ref()),
+        timing,
         on_hang: value_or(
             either(&section, section.choice("on_hang", &ON_HANG), "on_hang", user_space.action),
             OnHang::default(),
@@ -147,6 +152,26 @@ fn read_timing(section: &Section<'_>, watchdog: Option<Spanned<Duration>>) -> Op
         }
     };
     (!detect_is_wrong && detect_works(section, timing.detect, &detect_span)).then_some(timing)
+}
+
+/// One of the values that a cluster sets by itself, where it does.
+fn least_detect(section: &Section<'_>, timing: Option<&Timing>) -> Option<Duration> {
+    let least = section.duration("least_detect")?;
+    let problem = |message: &str| section.reading.problem(Code::ImpossibleTimes, &least.span(), message);
+    let problem = if timing.is_some_and(|timing| !timing.automatic) {
+        problem("`least_detect` is for a cluster that sets `detect` itself")
+            .remedy(format!("take it out, or say detect = \"{AUTOMATIC}\" and nothing in `timing`"))
+    } else if knob::values().all(|value| value != *least.get_ref()) {
+        let next = knob::above(*least.get_ref()).or(knob::values().next_back()).unwrap_or(knob::LEAST);
+        problem("`least_detect` is none of the values that a cluster sets")
+            .found(format!("`{}`", format_duration(*least.get_ref())))
+            .expected(knob::values().map(format_duration).collect::<Vec<_>>().join(", "))
+            .remedy(format!("use \"{}\"", format_duration(next)))
+    } else {
+        return Some(least.into_inner());
+    };
+    section.reading.add(problem);
+    None
 }
 
 /// The keys of `[cluster.timing]`.

@@ -123,6 +123,9 @@ fn cluster(settings: &ClusterSettings) -> Sheet {
         true => sheet.text("detect", AUTOMATIC),
         false => sheet.pair("detect", time(settings.timing.detect)),
     }
+    if let Some(least) = settings.least_detect {
+        sheet.pair("least_detect", time(least));
+    }
     sheet.time_unless(DEFAULT_STARTUP_WAIT, "startup_wait", settings.startup_wait);
     sheet.unless(
         &quoted(word(&ON_HANG, OnHang::default())),

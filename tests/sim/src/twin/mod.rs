@@ -107,6 +107,7 @@ pub fn config(servers: usize, detect: Duration) -> ClusterConfig {
             name: "twin".into(),
             comment: String::new(),
             timing: Timing::from_detect(detect),
+            least_detect: None,
             startup_wait: Duration::from_secs(2),
             networks: BTreeMap::from([
                 ("inter".into(), network(1, vec![NetworkUse::Interconnect])),

@@ -38,6 +38,7 @@ fn cluster(lines: &[&str]) -> ClusterConfig {
             name: "test".into(),
             comment: String::new(),
             timing: Timing::from_detect(Duration::from_secs(1)),
+            least_detect: None,
             startup_wait: Duration::ZERO,
             networks: BTreeMap::new(),
             heartbeats: Vec::new(),

@@ -137,6 +137,7 @@ fn config(sides: usize) -> ClusterConfig {
             name: "mirror".into(),
             comment: String::new(),
             timing: Timing::from_detect(std::time::Duration::from_secs(1)),
+            least_detect: None,
             startup_wait: std::time::Duration::ZERO,
             networks: BTreeMap::new(),
             heartbeats: Vec::new(),

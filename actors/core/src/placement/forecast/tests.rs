@@ -54,6 +54,7 @@ fn config(servers: &[&str], networks: &[&str]) -> ClusterConfig {
             name: "demo".into(),
             comment: String::new(),
             timing: Timing::from_detect(Duration::from_secs(1)),
+            least_detect: None,
             startup_wait: Duration::from_secs(10),
             networks: BTreeMap::new(),
             heartbeats: networks.iter().map(|n| HeartbeatPath::Lan { network: (*n).into() }).collect(),

@@ -93,6 +93,7 @@ fn config() -> ClusterConfig {
             name: "test".into(),
             comment: String::new(),
             timing: Timing::from_detect(Duration::from_secs(1)),
+            least_detect: None,
             startup_wait: Duration::from_secs(5),
             networks: BTreeMap::new(),
             heartbeats: Vec::new(),

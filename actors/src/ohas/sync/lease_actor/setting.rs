@@ -20,7 +20,7 @@ impl State {
         let Some(configured) = configured.filter(|_| registry.level() >= Level::KNOB) else { return };
         let first = || Setting::first(configured.value.timing.detect);
         let present = registry.knob.as_ref().map_or_else(first, |knob| knob.value.clone());
-        let Some(setting) = self.knob.decide(&present, knob::least(&configured.value), now) else { return };
+        let Some(setting) = self.knob.decide(&present, knob::least(&registry), now) else { return };
         let context = self.context.clone();
         tokio::spawn(async move {
             let text = setting.to_string();
