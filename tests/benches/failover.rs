@@ -271,8 +271,10 @@ fn faults(cluster: &Cluster, rounds: u64) -> io::Result<()> {
             }
         }
         let broken = if broken > 0 { format!(" ({broken} rounds broken)") } else { String::new() };
+        let now = cluster.detect()?;
+        let remark = if now == detect { broken } else { format!("{broken} (detect is {now:?} now)") };
         let held = held.map_or_else(|| "-".to_owned(), ms);
-        println!("| {fault}{broken} | {} | {} | {held} | {} |", Times::new(all), ms(overlap), ms(healed));
+        println!("| {fault}{remark} | {} | {} | {held} | {} |", Times::new(all), ms(overlap), ms(healed));
     }
     if !begun.is_empty() {
         println!("\n### From the end of a process until it is being started again, ms\n");

@@ -48,6 +48,7 @@ async fn idle(twin: &Twin, servers: usize) -> [Sent; 2] {
         let most = &mut most[usize::from(server != leader)];
         let a_second = |before: u64, after: u64| (after - before) / IDLE.as_secs();
         most.datagrams = most.datagrams.max(a_second(before.datagrams, after.datagrams));
+        most.of_raft = most.of_raft.max(a_second(before.of_raft, after.of_raft));
         most.calls = most.calls.max(a_second(before.calls, after.calls));
     }
     most

@@ -4,19 +4,19 @@
 //! A round trip that takes half of that time leaves no room for a busy disk or a lost packet: then a quorum with
 //! this voter fails now and then, and beyond the whole of it there is none.
 
-use std::time::Duration;
+use std::{collections::VecDeque, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
 use super::punctuality::advised;
 use crate::{
     ids::{NetworkName, ServerName},
-    time::millis,
+    time::{Timestamp, millis},
     timing::Timing,
 };
 
-/// What one round trip weighs in the mean, as 1/16.
-const WEIGHT: u32 = 16;
+/// Of so many round trips the middle one counts.
+const KEPT: usize = 9;
 
 /// A voter is too far away.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -57,22 +57,27 @@ impl TooFar {
 /// ```
 #[derive(Clone, Debug, Default)]
 pub struct Distance {
-    mean: Option<Duration>,
+    /// When answers came, and after how long.
+    last: VecDeque<(Timestamp, Duration)>,
     far: bool,
 }
 
 impl Distance {
-    /// A beat was answered.
-    pub fn heard(&mut self, round_trip: Duration) {
-        self.mean = Some(match self.mean {
-            Some(mean) => (mean * (WEIGHT - 1) + round_trip) / WEIGHT,
-            None => round_trip,
-        });
+    /// A beat was answered. What a cut cable has held back comes all at once when it is mended, and counts as one.
+    pub fn heard(&mut self, round_trip: Duration, timing: &Timing, now: Timestamp) {
+        if self.last.back().is_some_and(|(at, _)| now.since(*at) < timing.beat / 4) {
+            self.last.pop_back();
+        } else if self.last.len() == KEPT {
+            self.last.pop_front();
+        }
+        self.last.push_back((now, round_trip));
     }
 
     /// Whether it is too far by these times.
     pub fn judge(&mut self, timing: &Timing) -> Option<TooFar> {
-        let (round_trip, patience) = (self.mean?, timing.vote_patience());
+        let mut all: Vec<Duration> = self.last.iter().map(|(_, round_trip)| *round_trip).collect();
+        all.sort_by(|one, other| other.cmp(one));
+        let (round_trip, patience) = (*all.get(KEPT / 2)?, timing.vote_patience());
         self.far = if self.far { round_trip * 5 / 2 >= patience } else { round_trip * 2 >= patience };
         let needed = timing.detect.as_nanos() * round_trip.as_nanos() * 3 / patience.as_nanos().max(1);
         self.far.then(|| TooFar { round_trip, patience, fits: advised(needed).unwrap_or(timing.detect) })
@@ -93,15 +98,35 @@ mod tests {
 
     fn at(round_trip: u64) -> Distance {
         let mut distance = Distance::default();
-        (0..100).for_each(|_| distance.heard(ms(round_trip)));
+        hears(&mut distance, 100, round_trip, 50);
         distance
+    }
+
+    /// So many answers, so far apart.
+    fn hears(distance: &mut Distance, count: u32, round_trip: u64, apart: u64) {
+        for _ in 0..count {
+            let now = distance.last.back().map_or(Timestamp(0), |(at, _)| *at) + ms(apart);
+            distance.heard(ms(round_trip), &Timing::from_detect(ms(1000)), now);
+        }
+    }
+
+    #[test]
+    fn what_a_cut_cable_has_held_back_says_nothing_of_the_way() {
+        for mut distance in [Distance::default(), at(1)] {
+            hears(&mut distance, 1, 1000, 3000);
+            hears(&mut distance, 40, 900, 1);
+            for _ in 0..KEPT {
+                assert_eq!(judged(&mut distance, 1000), None);
+                hears(&mut distance, 1, 1, 50);
+            }
+        }
     }
 
     #[test]
     fn a_server_in_the_same_town_is_near_and_one_slow_answer_changes_nothing() {
         assert_eq!(judged(&mut Distance::default(), 1000), None, "nothing was heard yet");
         let mut near = at(10);
-        near.heard(ms(400));
+        hears(&mut near, 1, 400, 50);
         assert_eq!(judged(&mut near, 1000), None);
     }
 
@@ -125,9 +150,9 @@ mod tests {
     fn what_is_at_the_border_does_not_come_and_go() {
         let mut distance = at(61);
         assert!(judged(&mut distance, 1000).is_some());
-        (0..100).for_each(|_| distance.heard(ms(55)));
+        hears(&mut distance, 100, 55, 50);
         assert!(judged(&mut distance, 1000).is_some());
-        (0..100).for_each(|_| distance.heard(ms(40)));
+        hears(&mut distance, 100, 40, 50);
         assert_eq!(judged(&mut distance, 1000), None);
     }
 }

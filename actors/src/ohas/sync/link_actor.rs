@@ -231,7 +231,7 @@ impl State {
         let steady = &self.steady.unwrap_or(*pace);
         if let LinkEvent::Beat { round_trip, .. } = event {
             self.punctuality.heard(timing, steady, now);
-            round_trip.into_iter().for_each(|round_trip| self.distance.heard(round_trip));
+            round_trip.into_iter().for_each(|round_trip| self.distance.heard(round_trip, timing, now));
         }
         let change = self.link.on(event, pace, now);
         let one_way = self.link.is_one_way(steady);

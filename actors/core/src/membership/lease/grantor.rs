@@ -127,6 +127,8 @@ struct Slot {
     heard: Option<Timestamp>,
     /// What that lease counts from: the round that a quorum had answered last.
     counted: Option<Timestamp>,
+    /// The most that it has said to have applied.
+    applied: u64,
     /// It has been judged: granted nothing more.
     judged: Option<Judged>,
 }
@@ -248,7 +250,15 @@ impl Grantor {
                 let old = leading.table.get(server).map_or(now, |slot| slot.until);
                 let until = if planted::is(Planted::EmptyTable) { old } else { old.max(now + lease) };
                 let (incarnation, entered) = (*incarnation, now);
-                let slot = Slot { incarnation, until, entered, heard: None, counted: None, judged: None };
+                let slot = Slot {
+                    incarnation,
+                    until,
+                    entered,
+                    heard: None,
+                    counted: None,
+                    applied: 0,
+                    judged: None,
+                };
                 leading.table.insert(server.clone(), slot);
             }
         }
@@ -304,13 +314,15 @@ impl Grantor {
     }
 
     /// How much later than planned a server asks: a lease counts from a round that is up to two beats old, and the
-    /// next request comes a beat after the last. What it has not applied yet keeps it from the lease as well (R4).
+    /// next request comes a beat after the last. What it has not applied yet keeps it from the lease as well (R4). A request
+    /// that a cut cable has held back says less of that than is known already.
     fn note_late(&mut self, server: &ServerName, request: &Request, now: Timestamp) {
-        let slot = self.leading.as_ref().and_then(|leading| leading.table.get(server));
-        let asks = |slot: &&Slot| slot.incarnation == request.incarnation && request.healthy;
+        let slot = self.leading.as_mut().and_then(|leading| leading.table.get_mut(server));
+        let asks = |slot: &&mut Slot| slot.incarnation == request.incarnation && request.healthy;
         let Some(slot) = slot.filter(asks).filter(|_| !self.fences.withheld.contains(server)) else { return };
+        slot.applied = slot.applied.max(request.applied);
         let Some(counted) = slot.counted else { return };
-        let unapplied = self.committed.iter().find(|(_, index)| *index > request.applied);
+        let unapplied = self.committed.iter().find(|(_, index)| *index > slot.applied);
         let since = unapplied.map_or(counted, |(at, _)| counted.min(*at));
         let by = now.since(since).saturating_sub(self.times.timing.beat * 3);
         if !by.is_zero() && self.late.as_ref().is_none_or(|late| late.by < by) {

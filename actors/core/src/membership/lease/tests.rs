@@ -53,6 +53,20 @@ fn confirm(grantor: &mut Grantor, sent: u64, now: u64) {
     grantor.on(GrantorEvent::Confirmed { sent: ms(sent) }, ms(now));
 }
 
+#[test]
+fn who_has_not_applied_an_entry_is_late_and_a_request_that_was_held_back_makes_nobody_so() {
+    for (has_applied, late) in [(0, Some(450)), (7, None)] {
+        let mut grantor = leading(0);
+        grantor.on(GrantorEvent::Committed(7), ms(100));
+        for at in (100..=700).step_by(100) {
+            confirm(&mut grantor, at, at);
+            ask(&mut grantor, Request { applied: has_applied, ..request(1, at) }, at);
+        }
+        ask(&mut grantor, request(1, 50), 700);
+        assert_eq!(grantor.latest().map(|late| late.by.as_millis()), late);
+    }
+}
+
 fn holder() -> Holder {
     let mut holder = Holder::default();
     holder.on(HolderEvent::Registered(Incarnation(1)), ms(0));
