@@ -2,7 +2,11 @@
 
 use std::time::Duration;
 
-use tasuki_core::types::{OcfAgent, Rank};
+use tasuki_core::{
+    membership::knob,
+    timing::Timing,
+    types::{OcfAgent, Rank},
+};
 
 use crate::{
     draft::{Draft, KindDraft, Name, ResourceDraft},
@@ -16,7 +20,13 @@ const A_STOP_TAKES: Duration = Duration::from_secs(1);
 
 /// What is not stopped within `guard_budget` is left to the watchdog, which takes the whole machine.
 pub(super) fn slow_stops(reading: &Reading, draft: &Draft) -> Option<Problem> {
-    let budget = draft.cluster.as_ref()?.timing.as_ref()?.guard_budget;
+    let cluster = draft.cluster.as_ref()?;
+    let budget = match cluster.timing.as_ref()? {
+        Timing { automatic: true, .. } => {
+            Timing::from_detect(cluster.least_detect.unwrap_or(knob::LEAST)).guard_budget
+        }
+        set => set.guard_budget,
+    };
     // A server alone never loses its lease to another one.
     if budget >= A_STOP_TAKES || draft.servers.len() < 2 {
         return None;
