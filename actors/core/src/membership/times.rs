@@ -135,6 +135,12 @@ pub fn not_followed(registry: &State) -> Option<Timing> {
 pub fn before(registry: &State) -> Option<Timing> {
     let now = registry.timing()?;
     match &registry.knob {
+        Some(set) if !now.automatic => {
+            configured_before(registry).map(|(before, _)| match before.automatic {
+                true => Timing::automatic(set.value.detect.max(before.detect), before.watchdog),
+                false => before.clone(),
+            })
+        }
         Some(set) if set.value.late.is_some() => None,
         Some(_) => knob::above(now.detect).map(|detect| Timing::automatic(detect, now.watchdog)),
         None => configured_before(registry).map(|(before, _)| before.clone()),

@@ -128,7 +128,10 @@ impl Change<'_> {
                 Ok(())
             }
             Command::SetKnob { setting } => {
-                self.state.knob = Some(self.renewed(setting.clone(), Key::Knob, |s| s.knob.as_ref()));
+                // An operator may have set a time while this was on its way.
+                if self.state.sets_detect() {
+                    self.state.knob = Some(self.renewed(setting.clone(), Key::Knob, |s| s.knob.as_ref()));
+                }
                 Ok(())
             }
             Command::ServerStarted { server, incarnation, boot } => {

@@ -58,7 +58,13 @@ impl State {
     pub fn timing(&self) -> Option<Timing> {
         let settings = &self.settings.as_ref()?.value;
         let set = |set: &Item<Setting>| knob::timing(set.value.detect, settings);
-        Some(self.knob.as_ref().map_or_else(|| settings.timing.clone(), set))
+        Some(self.knob.as_ref().filter(|_| self.sets_detect()).map_or_else(|| settings.timing.clone(), set))
+    }
+
+    /// Whether `detect` is the cluster's own to set.
+    #[must_use]
+    pub fn sets_detect(&self) -> bool {
+        self.settings.as_ref().is_some_and(|settings| settings.value.timing.automatic)
     }
 
     /// The revision that changed the configuration last: cheap to compare before reading it whole.

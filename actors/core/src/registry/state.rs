@@ -114,7 +114,7 @@ pub struct State {
     /// What operators should know. Needs level 8.
     #[serde(default, skip_serializing_if = "Alerts::is_empty")]
     pub alerts: Alerts,
-    /// What the cluster has set `detect` to, while that is its own to set. Needs level 10.
+    /// What the cluster has set `detect` to last; it counts while that is its own to set. Needs level 10.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub knob: Option<Item<Setting>>,
     /// Join tokens that were issued, by id.

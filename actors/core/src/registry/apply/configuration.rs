@@ -64,6 +64,10 @@ impl Change<'_> {
     }
 
     pub(super) fn set_config(&mut self, config: &ClusterConfig, text: Option<&str>, author: &Author) {
+        // Under a set time it stays, for whoever has to wait for leases from before (R9).
+        if config.settings.timing.automatic && !self.state.sets_detect() && self.state.knob.take().is_some() {
+            self.touched(Key::Knob);
+        }
         self.keep_version(config, text, author);
         self.set_catalogue(config);
         self.set_monitors(config);
@@ -73,9 +77,6 @@ impl Change<'_> {
         if fewer || self.state.settings.as_ref().map(|s| &s.value) != Some(&config.settings) {
             let item = self.renewed(config.settings.clone(), Key::Settings, |s| s.settings.as_ref());
             self.state.settings = Some(item);
-        }
-        if !config.settings.timing.automatic && self.state.knob.take().is_some() {
-            self.touched(Key::Knob);
         }
         self.set_servers(config);
         self.set_units(config);

@@ -127,7 +127,13 @@ fn r9_what_the_cluster_set_holds_until_an_operator_sets_it() {
     play.configure(|config| config.settings.comment = "changed".into());
     assert_eq!(play.state.timing(), Some(lower), "another change of the settings is none of the times");
     assert!(play.revision_of(&Key::Settings) != set, "nobody's plan for the settings is outdated by it");
+    let raised = Duration::from_secs(5);
+    play.ok(Command::SetKnob { setting: Setting::first(raised) });
     automatic(&mut play, false);
-    assert_eq!(play.state.timing().map(|timing| timing.detect), began.map(|timing| timing.detect));
-    assert_eq!(play.revision_of(&Key::Knob), Revision(0));
+    play.ok(Command::SetKnob { setting: Setting::first(Duration::from_secs(3)) }); // it was on its way
+    assert_eq!(play.state.timing(), began.clone().map(|timing| Timing { automatic: false, ..timing }));
+    let waited_for = crate::membership::times::before(&play.state).map(|timing| timing.detect);
+    assert_eq!(waited_for, Some(raised), "by a node that starts now");
+    automatic(&mut play, true);
+    assert_eq!((play.revision_of(&Key::Knob), play.state.timing()), (Revision(0), began));
 }
