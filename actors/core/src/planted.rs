@@ -52,18 +52,44 @@ pub enum Planted {
     ColdTie,
     /// R24: a record of another lineage counts.
     AnyLineage,
+    /// R11: a voter acks the quorum check of a leader whose term is over.
+    AckAnyTerm,
+    /// R2a: a voter does not record its acks of quorum checks, so a new leader waits too little.
+    AckNotRecorded,
+    /// R9: leaders wait by the present and the previous settings, and ignore the registry's lease bounds.
+    ForgetsLongestWait,
+    /// R9: the watchdog's share of the takeover wait is computed from times that the server never received.
+    WatchdogByNewTimes,
+    /// R9: a leader expires lease bounds without waiting for them.
+    EarlyExpiry,
+    /// R5: a new boot id counts as proof that the previous incarnation has stopped.
+    BootProvesStop,
+    /// R10: while the guard stops resources, it asks for a tick at the expired lease's end.
+    TickInPast,
+    /// R10: the guard retries a failed stop without back-off.
+    NoBackoff,
+    /// R10: an agent's resource counts as stopped only when `stop` exits 0, whatever `monitor` says.
+    StopNeedsExitZero,
+    /// R10: the guard starts no node while anything is left over.
+    LeftoverBlocksNode,
+    /// R10: one stuck group delays the cleanup of the others.
+    SerialCleanup,
+    /// R10: a group starts on a server that still has a leftover of it.
+    StartsOverLeftover,
 }
 
 /// What is taken out at once, under its name on the command line. Where two rules stand in for each
 /// other, taking out one of them harms nothing; both together do.
-pub const ALL: [(&str, &[Planted]); 26] = [
+pub const ALL: [(&str, &[Planted]); 38] = [
     ("R1", &[Planted::LeaseFromGrant]),
     ("R2", &[Planted::EmptyTable]),
+    ("R2a-ack", &[Planted::AckNotRecorded]),
     ("R3", &[Planted::OldDecisions]),
     ("R4", &[Planted::NotWithheld, Planted::NoBarrier]),
     ("R4-withheld", &[Planted::NotWithheld]),
     ("R4-barrier", &[Planted::NoBarrier]),
     ("R5", &[Planted::AnyIncarnation]),
+    ("R5-boot", &[Planted::BootProvesStop]),
     ("R6", &[Planted::NoLease]),
     ("R7", &[Planted::EarlyFarewell]),
     ("R8", &[Planted::Unhealthy, Planted::Behind]),
@@ -71,7 +97,17 @@ pub const ALL: [(&str, &[Planted]); 26] = [
     ("R9", &[Planted::NoBudget, Planted::NoMargin]),
     ("R9-budget", &[Planted::NoBudget]),
     ("R9-margin", &[Planted::NoMargin]),
+    ("R9-bound", &[Planted::ForgetsLongestWait]),
+    ("R9-watchdog", &[Planted::WatchdogByNewTimes]),
+    ("R9-expiry", &[Planted::EarlyExpiry]),
+    ("R10-tick", &[Planted::TickInPast]),
+    ("R10-backoff", &[Planted::NoBackoff]),
+    ("R10-monitor", &[Planted::StopNeedsExitZero]),
+    ("R10-rejoin", &[Planted::LeftoverBlocksNode]),
+    ("R10-groups", &[Planted::SerialCleanup]),
+    ("R10-blocked", &[Planted::StartsOverLeftover]),
     ("R11", &[Planted::SelfMadeLeader]),
+    ("R11-ack", &[Planted::AckAnyTerm]),
     ("R12", &[Planted::StaleReads]),
     ("R13", &[Planted::WishIsRelease]),
     ("R13-epoch", &[Planted::NoEpoch]),
