@@ -94,13 +94,13 @@ pub struct Leading {
     pub since: Timestamp,
     /// The servers whose lease is being renewed.
     pub fit: BTreeSet<ServerName>,
-    /// Those whose leases ended again and again: they are given nothing new for a while.
+    /// The servers under flap damping: placement prefers others.
     pub resting: BTreeSet<ServerName>,
 }
 
 impl Leading {
-    /// Who may be given groups. Asked with the registry that is decided from: what an operator has just
-    /// chosen counts.
+    /// Kept for compatibility; placement passes `resting` to `decide_damped` instead.
+    #[doc(hidden)]
     #[must_use]
     pub fn workers(&self, registry: &State) -> BTreeSet<ServerName> {
         workers(self.fit.clone(), &self.resting, Wanted::all(registry))

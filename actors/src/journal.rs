@@ -48,6 +48,7 @@ const PLACEMENT: &str = "placement";
 struct Round {
     at: WallTime,
     input: Option<(Arc<State>, BTreeSet<ServerName>, Duration, OwnedSemaphorePermit)>,
+    damped: BTreeSet<ServerName>,
     decisions: Vec<Decision>,
 }
 
@@ -106,15 +107,28 @@ impl Journal {
         since_start: Duration,
         decisions: Vec<Decision>,
     ) {
+        self.keep_damped(at, state, fit, &BTreeSet::new(), since_start, decisions);
+    }
+
+    /// Keeps a round with the servers that were under flap damping, which a replay needs.
+    pub(crate) fn keep_damped(
+        &self,
+        at: WallTime,
+        state: &Arc<State>,
+        fit: &BTreeSet<ServerName>,
+        damped: &BTreeSet<ServerName>,
+        since_start: Duration,
+        decisions: Vec<Decision>,
+    ) {
         let permit = self.inputs.clone().try_acquire_owned().ok();
         let input = permit.map(|permit| (state.clone(), fit.clone(), since_start, permit));
         // The task ends only with the runtime.
-        let _ = self.rounds.send(Round { at, input, decisions });
+        let _ = self.rounds.send(Round { at, input, damped: damped.clone(), decisions });
     }
 }
 
 fn record(round: Round) -> Result<journal::Decision, StoreError> {
-    let Round { at, input, decisions } = round;
+    let Round { at, input, damped, decisions } = round;
     let decisions: Vec<Decided> = decisions.into_iter().map(Decided::from).collect();
     let json = |made: Result<serde_json::Value, serde_json::Error>| {
         made.map_err(|error| StoreError::Io {
@@ -124,7 +138,7 @@ fn record(round: Round) -> Result<journal::Decision, StoreError> {
         })
     };
     let input = input.map(|(state, fit, since_start, _permit)| {
-        serde_json::to_value(RecordedInput::of(&state, &fit, since_start))
+        serde_json::to_value(RecordedInput { damped, ..RecordedInput::of(&state, &fit, since_start) })
     });
     Ok(journal::Decision {
         id: 0,
@@ -233,7 +247,7 @@ mod tests {
         let journal = Journal::start(Some(dir.path().to_owned()));
         let state = Arc::new(State::default());
         let fit = BTreeSet::from(["kiki".into()]);
-        journal.keep(WallTime(7), &state, &fit, Duration::from_secs(3), vec![assign("web")]);
+        journal.keep_damped(WallTime(7), &state, &fit, &fit, Duration::from_secs(3), vec![assign("web")]);
         let kept = loop {
             match find(dir.path(), 1).unwrap() {
                 Some(kept) => break kept,
@@ -243,6 +257,7 @@ mod tests {
         let (entry, input) = (kept.0, kept.1.unwrap());
         assert_eq!((entry.about.as_str(), entry.at, entry.decisions.len()), ("group/web", WallTime(7), 1));
         assert_eq!((&input.fit, input.since_start), (&fit, Duration::from_secs(3)));
+        assert_eq!(input.damped, fit);
         let again = decide(&Input { state: &state, fit: &fit, since_start: input.since_start });
         assert_eq!(input.decide(), again.into_iter().map(Decided::from).collect::<Vec<_>>());
         assert_eq!(list(dir.path(), 10).unwrap(), [entry]);

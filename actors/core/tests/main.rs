@@ -8,6 +8,7 @@ mod golden_placement;
 mod golden_recovery;
 mod prop_changes;
 mod prop_clocks;
+mod prop_damping;
 mod prop_decisions;
 mod prop_dependencies;
 mod prop_explain;

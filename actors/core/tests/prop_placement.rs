@@ -18,7 +18,7 @@ use tasuki_core::{
 use crate::common::{Plain, cluster, definition, exec, server_name};
 
 #[derive(Clone, Debug)]
-struct Unit {
+pub struct Unit {
     exclusive: Option<Exclusive>,
     hosts: Vec<usize>,
     policy: u8,
@@ -26,7 +26,7 @@ struct Unit {
     stop: bool,
 }
 
-fn unit() -> impl Strategy<Value = Unit> {
+pub fn unit() -> impl Strategy<Value = Unit> {
     let exclusive = prop_oneof![
         6 => Just(None),
         1 => Just(Some(Exclusive::No)),
@@ -56,14 +56,14 @@ fn name(index: usize) -> ResourceName {
 }
 
 /// Where each unit runs: its group's name by index.
-fn unit_name(units: &[Unit], index: usize) -> GroupName {
+pub fn unit_name(units: &[Unit], index: usize) -> GroupName {
     match units[index].exclusive {
         Some(_) => GroupName::new(format!("g{index}")),
         None => GroupName::new(format!("r{index}#1")),
     }
 }
 
-fn config(servers: usize, units: &[Unit]) -> ClusterConfig {
+pub fn config(servers: usize, units: &[Unit]) -> ClusterConfig {
     let mut config = cluster(servers);
     for (index, unit) in units.iter().enumerate() {
         let mut hosts: Vec<ServerName> = Vec::new();
@@ -131,7 +131,7 @@ fn hard(units: &[Unit], index: usize) -> Vec<(usize, bool)> {
 
 /// Tries every placement of all units on the servers that are up: one in which all of these run
 /// and something more.
-fn better(plain: &Plain, units: &[Unit], runs: &BTreeSet<usize>) -> Option<String> {
+pub fn better(plain: &Plain, units: &[Unit], runs: &BTreeSet<usize>) -> Option<String> {
     let up: Vec<ServerName> = plain.fit.iter().cloned().collect();
     let choices = up.len() + 1;
     let all = choices.pow(u32::try_from(units.len()).unwrap());
@@ -173,12 +173,12 @@ fn valid(plain: &Plain, units: &[Unit], place: &[Option<&ServerName>]) -> bool {
     lonely.values().all(|groups| groups.len() < 2)
 }
 
-fn running(plain: &Plain, units: &[Unit]) -> BTreeSet<usize> {
+pub fn running(plain: &Plain, units: &[Unit]) -> BTreeSet<usize> {
     (0..units.len()).filter(|index| plain.online(&unit_name(units, *index))).collect()
 }
 
 /// What must hold whenever nothing more is to be done.
-fn check(plain: &Plain, units: &[Unit]) {
+pub fn check(plain: &Plain, units: &[Unit]) {
     assert!(plain.decisions().is_empty(), "deciding again gives nothing");
     for index in running(plain, units) {
         let unit = unit_name(units, index);
@@ -257,7 +257,7 @@ fn what_nobody_was_to_stop_for_goes_on_when_the_rules_change() {
 }
 
 #[derive(Clone, Debug)]
-enum Step {
+pub enum Step {
     Lose(usize),
     Boot(usize),
     Stop(usize),
@@ -266,7 +266,7 @@ enum Step {
     Fail(usize),
 }
 
-fn steps() -> impl Strategy<Value = Vec<Step>> {
+pub fn steps() -> impl Strategy<Value = Vec<Step>> {
     let step = prop_oneof![
         3 => (1..=4usize).prop_map(Step::Lose),
         3 => (1..=4usize).prop_map(Step::Boot),
@@ -278,7 +278,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     prop::collection::vec(step, 0..12)
 }
 
-fn take(plain: &mut Plain, servers: usize, units: &[Unit], step: &Step) {
+pub fn take(plain: &mut Plain, servers: usize, units: &[Unit], step: &Step) {
     let pick = |unit: &usize| unit_name(units, unit % units.len());
     match step {
         Step::Lose(server) => {

@@ -1,7 +1,8 @@
-//! A server whose lease ended again and again is given no new work for a while. Where leases end over load,
-//! the same load given back at once would end them again.
+//! Flap damping: which servers had their lease expire repeatedly, and for how long they are avoided. If load
+//! made the lease expire, giving the same load back at once would make it expire again.
 //!
-//! What it owns it keeps, and a group that could run nowhere else is given to it all the same.
+//! This module only keeps the count. [`crate::placement::plan::decide_damped`] applies it, as a preference among
+//! the servers that could run a group.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -11,10 +12,7 @@ use std::{
 use crate::{
     ids::{BootId, Incarnation, ServerName},
     reason::Reason,
-    registry::{
-        State,
-        state::{Presence, Target},
-    },
+    registry::state::Presence,
     time::Timestamp,
 };
 
@@ -95,54 +93,9 @@ impl Seen {
     }
 }
 
-/// A group that should run, as far as it matters here.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Wanted<'a> {
-    /// Who may run it.
-    pub servers: &'a [ServerName],
-    /// Nobody owns it.
-    pub free: bool,
-    /// Whom somebody chose for it.
-    pub chosen: Option<&'a ServerName>,
-}
-
-impl<'a> Wanted<'a> {
-    /// All of them.
-    pub fn all(registry: &'a State) -> impl Iterator<Item = Self> {
-        let wanted = registry.groups.values().filter(|entry| entry.target.value == Target::Online);
-        wanted.filter_map(|entry| {
-            let ownership = &entry.ownership.value;
-            let vacate = ownership.release.as_ref().or(ownership.vacated.as_ref());
-            Some(Self {
-                servers: &entry.config.as_ref()?.value.servers,
-                free: ownership.owner.is_none(),
-                chosen: vacate.and_then(|vacate| vacate.to.as_ref()),
-            })
-        })
-    }
-}
-
-/// Who may be given groups, of the servers whose leases are renewed: those that do not rest, and of the
-/// others those that a free group needs, or that somebody chose.
-#[must_use]
-pub fn workers<'a>(
-    fit: BTreeSet<ServerName>,
-    resting: &BTreeSet<ServerName>,
-    wanted: impl Iterator<Item = Wanted<'a>>,
-) -> BTreeSet<ServerName> {
-    if fit.is_disjoint(resting) {
-        return fit;
-    }
-    let awake: BTreeSet<ServerName> = fit.difference(resting).cloned().collect();
-    let mut workers = awake.clone();
-    for group in wanted {
-        workers.extend(group.chosen.filter(|chosen| fit.contains(*chosen)).cloned());
-        if group.free && !group.servers.iter().any(|server| awake.contains(server)) {
-            workers.extend(group.servers.iter().filter(|server| fit.contains(*server)).cloned());
-        }
-    }
-    workers
-}
+mod compat;
+#[doc(hidden)]
+pub use compat::{Wanted, workers};
 
 #[cfg(test)]
 mod tests;

@@ -26,6 +26,8 @@ pub(super) struct Board<'a> {
     pub(super) snapshot: Snapshot<'a>,
     /// Whether each server's lease is being renewed.
     fit: Vec<bool>,
+    /// Whether each server is under flap damping.
+    pub(super) damped: Vec<bool>,
     /// Why a unit leaves its owner: its release, of before or of this round.
     leaving: Vec<Option<(Option<ServerName>, Reason)>>,
     /// Where a unit was placed in this round.
@@ -60,6 +62,7 @@ impl<'a> Board<'a> {
         });
         let mut board = Self {
             fit,
+            damped: vec![false; servers],
             leaving: leaving.collect(),
             placed: vec![None; snapshot.units.len()],
             gave_way: vec![false; snapshot.units.len()],

@@ -93,6 +93,12 @@ pub(super) struct Rank {
 }
 
 impl Rank {
+    /// Whether two servers tie on every rule up to [`Rule::Others`]. Those rules concern availability or an
+    /// explicit choice; the later ones are mere preferences.
+    pub(super) fn as_available_as(&self, better: &Self) -> bool {
+        better.better_by(self).is_none_or(|rule| rule > Rule::Others)
+    }
+
     /// The rule by which this one is better than another.
     pub(super) fn better_by(&self, other: &Self) -> Option<Rule> {
         let rules = [
@@ -152,6 +158,7 @@ impl Board<'_> {
             })
             .collect();
         ranked.sort_unstable();
+        self.pass_over_damped(unit, &mut ranked);
         ranked
     }
 

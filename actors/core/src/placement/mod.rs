@@ -3,6 +3,7 @@
 mod board;
 pub mod candidate;
 mod constraint;
+mod damping;
 mod decision;
 pub mod dependency;
 pub mod final_action;

@@ -42,7 +42,14 @@ pub fn decide(input: &Input<'_>) -> Vec<Decision> {
 /// Decides for all units, and says which final actions are not taken.
 #[must_use]
 pub fn decide_aloud(input: &Input<'_>) -> (Vec<Decision>, Vec<Withheld>) {
-    let Round { mut board, mut decisions, mode, pools_settled, withheld } = Round::begin(input);
+    decide_damped(input, &BTreeSet::new())
+}
+
+/// Like [`decide_aloud`], with flap damping: a `damped` server gets a unit only if it was chosen for it, or if no
+/// other server could run the unit as well.
+#[must_use]
+pub fn decide_damped(input: &Input<'_>, damped: &BTreeSet<ServerName>) -> (Vec<Decision>, Vec<Withheld>) {
+    let Round { mut board, mut decisions, mode, pools_settled, withheld } = Round::begin(input, damped);
     if mode == ClusterMode::Running {
         let reach = Reach::new(&board);
         decisions.extend(Starts::new(&mut board, &reach, input.since_start, pools_settled).decide());
@@ -62,9 +69,10 @@ pub(super) struct Round<'a> {
 }
 
 impl<'a> Round<'a> {
-    pub(super) fn begin(input: &Input<'a>) -> Self {
+    pub(super) fn begin(input: &Input<'a>, damped: &BTreeSet<ServerName>) -> Self {
         let mode = input.state.cluster_mode();
         let mut board = Board::new(input.state, Some(input.fit));
+        board.damped = board.snapshot.servers.iter().map(|server| damped.contains(server.name)).collect();
         let filled = if mode == ClusterMode::Running { fill_pools(input.state) } else { None };
         let pools_settled = filled.is_none();
         let mut decisions = Vec::from_iter(filled);

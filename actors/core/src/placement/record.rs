@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
-use super::plan::{Decision, Input, decide};
+use super::plan::{Decision, Input, decide_damped};
 use crate::{
     ids::{Revision, ServerName},
     reason::Reason,
@@ -23,6 +23,9 @@ pub struct RecordedInput {
     /// How long that leader had been deciding.
     #[serde(with = "millis")]
     pub since_start: Duration,
+    /// The servers under flap damping.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub damped: BTreeSet<ServerName>,
 }
 
 /// A decision that can be kept.
@@ -52,13 +55,14 @@ impl RecordedInput {
             tokens: Default::default(),
             ..state.clone()
         };
-        Self { state, fit: fit.clone(), since_start }
+        Self { state, fit: fit.clone(), since_start, damped: BTreeSet::new() }
     }
 
     /// Decides again.
     #[must_use]
     pub fn decide(&self) -> Vec<Decided> {
-        let Self { state, fit, since_start } = self;
-        decide(&Input { state, fit, since_start: *since_start }).into_iter().map(Decided::from).collect()
+        let Self { state, fit, since_start, damped } = self;
+        let (decisions, _) = decide_damped(&Input { state, fit, since_start: *since_start }, damped);
+        decisions.into_iter().map(Decided::from).collect()
     }
 }

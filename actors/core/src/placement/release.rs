@@ -300,6 +300,7 @@ impl<'b, 'a> Releases<'b, 'a> {
                 self.board.candidates(unit, StartEvent::Start).into_iter().filter(|(server, _)| {
                     let presence = self.board.snapshot.servers[*server].presence;
                     presence.is_some_and(newer)
+                        && !self.board.damped[*server]
                         && !self.board.has_or_gets_any(*target, unit, *server)
                         && self.board.dependencies_hold(unit, *server).is_ok()
                 });
@@ -325,7 +326,8 @@ impl<'b, 'a> Releases<'b, 'a> {
         let before = config.servers.iter().take(place).enumerate();
         let home = before.filter_map(|(position, name)| Some((self.board.snapshot.server(name)?, position)));
         let home = home.filter(|(server, _)| {
-            self.board.allows(unit, *server).is_ok()
+            !self.board.damped[*server]
+                && self.board.allows(unit, *server).is_ok()
                 && self.board.would_share(unit, *server).is_none()
                 && !self.board.lacks_outside(unit, *server)
                 && self.board.dependencies_hold(unit, *server).is_ok()

@@ -168,7 +168,7 @@ pub enum Standing {
 /// Reports on one unit; `None` when there is no such unit.
 #[must_use]
 pub fn report(input: &Input<'_>, unit: &GroupName) -> Option<Report> {
-    let Round { mut board, mode, pools_settled, withheld, .. } = Round::begin(input);
+    let Round { mut board, mode, pools_settled, withheld, .. } = Round::begin(input, &Default::default());
     let id = board.snapshot.unit(unit)?;
     let reach = Reach::new(&board);
     let ownership = &board.snapshot.units[id].entry.ownership.value;

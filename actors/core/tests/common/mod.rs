@@ -13,7 +13,7 @@ use tasuki_core::{
     ids::*,
     placement::{
         dependency::waits_for,
-        plan::{Decision, Input, decide},
+        plan::{Decision, Input, decide_damped},
     },
     registry::{
         Author, Command, Proposal, Reply, State, apply,
@@ -95,6 +95,8 @@ pub fn server_name(n: usize) -> ServerName {
 pub struct Plain {
     pub state: State,
     pub fit: BTreeSet<ServerName>,
+    /// The servers under flap damping.
+    pub damped: BTreeSet<ServerName>,
     incarnations: BTreeMap<ServerName, u64>,
     /// Every release of a unit that was online, with its reason as text.
     pub interruptions: Vec<(GroupName, String)>,
@@ -107,6 +109,7 @@ impl Plain {
         let mut plain = Self {
             state: State::default(),
             fit: BTreeSet::new(),
+            damped: BTreeSet::new(),
             incarnations: BTreeMap::new(),
             interruptions: Vec::new(),
         };
@@ -179,7 +182,8 @@ impl Plain {
     }
 
     pub fn decisions(&self) -> Vec<Decision> {
-        decide(&Input { state: &self.state, fit: &self.fit, since_start: Duration::from_secs(3600) })
+        let input = Input { state: &self.state, fit: &self.fit, since_start: Duration::from_secs(3600) };
+        decide_damped(&input, &self.damped).0
     }
 
     /// Whether a unit is online under its present ownership.

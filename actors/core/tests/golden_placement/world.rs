@@ -10,7 +10,8 @@ use tasuki_core::{
     ids::*,
     placement::{
         dependency::waits_for,
-        plan::{Decision, Input, decide},
+        plan::{Decision, Input, decide_damped},
+        record::{Decided, RecordedInput},
         report::report,
         standby,
     },
@@ -36,6 +37,8 @@ pub struct World {
     stuck: BTreeSet<GroupName>,
     /// Where a unit does not start.
     broken: BTreeSet<(GroupName, ServerName)>,
+    /// The servers under flap damping.
+    damped: BTreeSet<ServerName>,
     log: Vec<String>,
     shown: String,
 }
@@ -50,6 +53,7 @@ impl World {
             slow: BTreeSet::new(),
             stuck: BTreeSet::new(),
             broken: BTreeSet::new(),
+            damped: BTreeSet::new(),
             log: Vec::new(),
             shown: String::new(),
         };
@@ -104,6 +108,8 @@ impl World {
                 let force = how.contains(&"force");
                 self.operator(Command::ServerStandby { server: server.into(), until, force });
             }
+            ["damp", server] => drop(self.damped.insert(server.into())),
+            ["undamp", server] => drop(self.damped.remove(&server.into())),
             ["resume", server] => self.operator(Command::ServerResume { server: server.into() }),
             ["wait", minutes] => self.now += minutes.trim_end_matches("min").parse::<u64>().unwrap() * 60_000,
             ["stop", "cluster"] => {
@@ -260,8 +266,11 @@ impl World {
         let up = |name: &&ServerName| self.state.presence(name).is_some_and(|presence| presence.up);
         let fit: BTreeSet<ServerName> = self.state.servers.keys().filter(up).cloned().collect();
         let input = Input { state: &self.state, fit: &fit, since_start: Duration::from_secs(3600) };
-        let mut decisions = decide(&input);
-        assert_eq!(decide(&input), decisions, "the same picture gives the same decisions");
+        let (mut decisions, _) = decide_damped(&input, &self.damped);
+        let damped = self.damped.clone();
+        let recorded = RecordedInput { damped, ..RecordedInput::of(&self.state, &fit, input.since_start) };
+        let decided: Vec<Decided> = decisions.iter().cloned().map(Decided::from).collect();
+        assert_eq!(recorded.decide(), decided, "a replay gives the same decisions");
         decisions.extend(standby::over(&self.state, WallTime(self.now)));
         let mut applied = decisions.is_empty();
         for decision in &decisions {

@@ -13,7 +13,7 @@ use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tasuki_core::{
     placement::{
         final_action::Withheld,
-        plan::{Decision, Input, decide_aloud},
+        plan::{Decision, Input, decide_damped},
         standby, suspension,
     },
     registry::{Author, Command, State as Registry},
@@ -105,13 +105,13 @@ impl Actor for PlacementActor {
         let until = now + state.context.timing().detect / 2;
         state.seen = Some(Seen { registry: registry.clone(), leading: leading.clone(), until });
         let since_start = now.since(leading.since);
-        let fit = leading.workers(&registry);
-        let (decisions, withheld) = decide_aloud(&Input { state: &registry, fit: &fit, since_start });
+        let Leading { fit, resting, .. } = &leading;
+        let (decisions, withheld) = decide_damped(&Input { state: &registry, fit, since_start }, resting);
         state.tell_withheld(withheld);
         // What is on its way comes out again until it has arrived: kept once is enough.
         if decisions.iter().any(|decision| !state.under_way.contains_key(&subject(&decision.command))) {
             let at = state.context.ports.clock.wall();
-            state.context.journal.keep(at, &registry, &fit, since_start, decisions.clone());
+            state.context.journal.keep_damped(at, &registry, fit, resting, since_start, decisions.clone());
         }
         let wall = state.context.ports.clock.wall();
         let over = standby::over(&registry, wall).into_iter().chain(suspension::over(&registry, wall));
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_group_goes_where_an_operator_says_also_to_a_server_that_rests() {
+    async fn a_damped_server_is_passed_over_unless_an_operator_moves_the_group_there() {
         let context = mock::node(mock::with_a_group(), &Machine::new());
         mock::found(&context).await;
         mock::up(&context, "kiki").await;
@@ -221,21 +221,21 @@ mod tests {
         mock::start(PlacementActor, context.clone()).await;
         mock::lead(&context, &["kiki", "lala"]);
         context.leading.send_modify(|leading| {
-            leading.iter_mut().for_each(|leading| leading.resting = ["lala".into()].into());
+            leading.iter_mut().for_each(|leading| leading.resting = ["kiki".into()].into());
         });
         let owner = async || {
             tokio::time::sleep(context.timing().detect * 5).await;
             context.state().groups[&"web".into()].ownership.value.owner.clone()
         };
-        assert_eq!(owner().await, Some("kiki".into()));
-        let (group, to) = ("web".into(), Some("lala".into()));
+        assert_eq!(owner().await, Some("lala".into()), "its home server is damped");
+        let (group, to) = ("web".into(), Some("kiki".into()));
         mock::tell(&context, Command::MoveGroup { group, to, force: false }).await.expect("an operator may");
         let epoch = context.state().groups[&"web".into()].ownership.value.epoch;
-        let released = Command::Released { group: "web".into(), epoch, server: "kiki".into() };
-        propose(&context, Author::Server("kiki".into()), released, None, Vec::new())
+        let released = Command::Released { group: "web".into(), epoch, server: "lala".into() };
+        propose(&context, Author::Server("lala".into()), released, None, Vec::new())
             .await
             .expect("it stopped");
-        assert_eq!(owner().await, Some("lala".into()));
+        assert_eq!(owner().await, Some("kiki".into()));
     }
 
     #[tokio::test(start_paused = true)]

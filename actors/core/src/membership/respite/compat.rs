@@ -1,0 +1,58 @@
+//! The former filter of servers, kept only because its paths are public. It ignores placement constraints; use
+//! [`crate::placement::plan::decide_damped`].
+
+use std::collections::BTreeSet;
+
+use crate::{
+    ids::ServerName,
+    registry::{State, state::Target},
+};
+
+/// A group that should run, as far as it matters here.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Wanted<'a> {
+    /// Who may run it.
+    pub servers: &'a [ServerName],
+    /// Nobody owns it.
+    pub free: bool,
+    /// Whom somebody chose for it.
+    pub chosen: Option<&'a ServerName>,
+}
+
+impl<'a> Wanted<'a> {
+    /// All of them.
+    pub fn all(registry: &'a State) -> impl Iterator<Item = Self> {
+        let wanted = registry.groups.values().filter(|entry| entry.target.value == Target::Online);
+        wanted.filter_map(|entry| {
+            let ownership = &entry.ownership.value;
+            let vacate = ownership.release.as_ref().or(ownership.vacated.as_ref());
+            Some(Self {
+                servers: &entry.config.as_ref()?.value.servers,
+                free: ownership.owner.is_none(),
+                chosen: vacate.and_then(|vacate| vacate.to.as_ref()),
+            })
+        })
+    }
+}
+
+/// Who may be given groups, of the servers whose leases are renewed: those that do not rest, and of the
+/// others those that a free group needs, or that somebody chose.
+#[must_use]
+pub fn workers<'a>(
+    fit: BTreeSet<ServerName>,
+    resting: &BTreeSet<ServerName>,
+    wanted: impl Iterator<Item = Wanted<'a>>,
+) -> BTreeSet<ServerName> {
+    if fit.is_disjoint(resting) {
+        return fit;
+    }
+    let awake: BTreeSet<ServerName> = fit.difference(resting).cloned().collect();
+    let mut workers = awake.clone();
+    for group in wanted {
+        workers.extend(group.chosen.filter(|chosen| fit.contains(*chosen)).cloned());
+        if group.free && !group.servers.iter().any(|server| awake.contains(server)) {
+            workers.extend(group.servers.iter().filter(|server| fit.contains(*server)).cloned());
+        }
+    }
+    workers
+}
