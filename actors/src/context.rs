@@ -199,7 +199,8 @@ impl Context {
             lease_turns: watch::Sender::new(0),
             tie_break: TieBreakDesk::default(),
             leading: watch::Sender::new(None),
-            stopped_before: ports.guard.held_nothing().then_some(options.incarnation),
+            stopped_before: (ports.guard.held_nothing() && ports.agent.leftovers().is_empty())
+                .then_some(options.incarnation),
             incarnation: watch::Sender::new(Incarnation(0)),
             view: watch::Sender::default(),
             events: broadcast::Sender::new(EVENTS),

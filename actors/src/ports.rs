@@ -17,7 +17,7 @@ use tasuki_core::{
         BootId, Epoch, FenceName, Fingerprint, GroupName, Incarnation, NetworkName, ResourceName, ServerName,
     },
     membership::{hang::Watched, tie_break::Record},
-    registry::state::AfterStop,
+    registry::{leftovers::Leftovers, state::AfterStop},
     time::{Timestamp, WallTime},
 };
 use tokio::sync::{mpsc, oneshot, watch};
@@ -262,6 +262,11 @@ pub trait ResourceAgent: Send + Sync + 'static {
     async fn running(&self) -> Result<BTreeSet<(GroupName, ResourceName)>, AgentError>;
     /// Stops something that no configuration speaks of any more.
     async fn clean(&self, group: &GroupName, resource: &ResourceName) -> Result<(), AgentError>;
+    /// The resources that could not be stopped after a lease expired, or are still being stopped (R42). Their
+    /// groups must not be probed, started or released here. No group is added while this node runs.
+    fn leftovers(&self) -> Leftovers {
+        Leftovers::new()
+    }
     /// What the end of a lease may have left here, frozen or running on, with the ownership it is of.
     async fn left_at_lease_end(&self) -> Result<Vec<(GroupName, ResourceName, Epoch)>, AgentError> {
         Ok(Vec::new())

@@ -120,8 +120,10 @@ fn is_over_failure(state: &State, server: &ServerName) -> bool {
 fn does_not_stop(state: &State, name: &GroupName, seen: &mut BTreeSet<GroupName>) -> bool {
     let report = state.groups.get(name).and_then(|group| group.report.as_ref());
     let failed = report.and_then(|report| report.value.failed.as_ref());
+    let owner = state.groups.get(name).and_then(|group| group.ownership.value.owner.as_ref());
     seen.insert(name.clone())
-        && (failed.is_some_and(|failed| failed.kind == FailureKind::Stop)
+        && (owner.is_some_and(|owner| state.has_leftover(owner, name))
+            || failed.is_some_and(|failed| failed.kind == FailureKind::Stop)
             || waits_for(state, name).iter().any(|first| does_not_stop(state, first, seen)))
 }
 

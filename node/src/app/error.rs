@@ -302,6 +302,7 @@ fn refusal_code(refusal: &Refusal) -> &'static str {
         Refusal::StillUp(_) => "TSK-1733",
         Refusal::FenceFirst(_) => "TSK-1734",
         Refusal::StillFenced(_) => "TSK-1735",
+        Refusal::Leftover { .. } => "TSK-1506",
         Refusal::RunsNoGroups(_) => "TSK-1750",
         Refusal::OtherKey(_) => "TSK-1646",
         Refusal::OtherKeys | Refusal::KeysNotTaken(_) | Refusal::KeysChangeOver(_) => "TSK-1648",
@@ -376,6 +377,9 @@ fn refusal_remedy(refusal: &Refusal) -> &'static str {
         Refusal::NotFenced(_) => "`tasuki fence status` shows what was fenced",
         Refusal::StillUp(_) => "`tasuki server shutdown SERVER` stops it in order",
         Refusal::FenceFirst(_) => "`tasuki fence status` shows how far its fencing is",
+        Refusal::Leftover { .. } => {
+            "`tasuki alert list` names the resource and the reason; the server retries its stop by itself"
+        }
         Refusal::StillFenced(_) => {
             "it is let in by itself once it runs; `tasuki fence status` says what is missing"
         }

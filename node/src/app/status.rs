@@ -283,12 +283,24 @@ pub(super) fn cluster_after(
             .chain(one_way(state, view))
             .chain(far(state, view))
             .chain(held_lower(state))
+            .chain(leftovers(state))
             .collect(),
         level: state.level(),
         servers,
         groups,
         monitors: monitors::all(state),
     }
+}
+
+/// One warning for each server that could not stop a resource (R42).
+fn leftovers(state: &State) -> impl Iterator<Item = String> {
+    state.servers.keys().filter_map(|server| {
+        let left = Some(&state.presence(server)?.leftovers).filter(|left| !left.is_empty())?;
+        Some(format!(
+            "TSK-1506: {server} could not stop {}",
+            tasuki_core::registry::leftovers::describe(left)
+        ))
+    })
 }
 
 /// Heartbeat paths that work in one direction only.

@@ -81,6 +81,7 @@ pub const KINDS: &[Kind] = &[
     state("monitor-error", Error, "TSK-1905", true),
     state("copy-behind", Warning, "TSK-1906", false),
     state("fence-failed", Error, "TSK-1736", true),
+    state("leftover", Error, "TSK-1506", true),
     path("path-lost", "path-normal", "TSK-1907"),
     path("path-one-way", "path-both-ways", "TSK-1791"),
     path("path-far", "path-near", "TSK-1792"),

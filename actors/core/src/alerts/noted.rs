@@ -11,6 +11,7 @@ use crate::{
         Author, Change, Key, State,
         alerts::{Alert, Lasting, Severity},
         fencing::FencingState,
+        leftovers,
         state::{GroupState, MonitorState, StartEvent},
     },
     time::WallTime,
@@ -65,6 +66,11 @@ fn look(state: &State, change: &Change, key: &Key, found: &mut Vec<Finding>) {
                 return;
             };
             let object = format!("server/{server}");
+            let left = match leftovers::describe(&presence.leftovers) {
+                left if left.is_empty() => Err(format!("{server} has stopped its leftover resources")),
+                left => Ok(format!("{server} could not stop {left}")),
+            };
+            say("leftover", server, object.clone(), left);
             match &presence.down_because {
                 _ if presence.up => say("server-lost", server, object, Err(format!("{server} is back"))),
                 None | Some(Reason::SaidSo) => {}

@@ -38,6 +38,8 @@ pub enum Rejection {
     Standby,
     /// Its lease is not being renewed at this moment.
     NoLease,
+    /// It could not stop a resource of the group when its lease expired (R42).
+    Leftover,
     /// It is in another server pool.
     OtherPool {
         /// Which.
@@ -100,6 +102,7 @@ impl fmt::Display for Rejection {
             Self::Leaving => f.write_str("it is shutting down"),
             Self::Standby => f.write_str("it is on standby"),
             Self::NoLease => f.write_str("its lease is not being renewed"),
+            Self::Leftover => f.write_str("it has not stopped all of the group's resources yet (TSK-1506)"),
             Self::OtherPool { pool } => {
                 write!(f, "it is in server pool {pool}, which is none of the group's")
             }
@@ -142,8 +145,8 @@ pub(super) fn names(servers: &BTreeSet<ServerName>) -> String {
 type Must = fn(&Board<'_>, UnitId, ServerId) -> Result<(), Rejection>;
 
 /// What must hold of a server whatever else runs, in the order in which it is asked.
-const LASTING: [Must; 10] =
-    [joined, up, stays, takes_groups, renews, in_pool, exclusive, free, good_copies, can_be_promoted];
+const LASTING: [Must; 11] =
+    [joined, up, stays, takes_groups, renews, clean, in_pool, exclusive, free, good_copies, can_be_promoted];
 
 impl Board<'_> {
     /// Whether a server of the unit's list could take it, dependencies left out.
@@ -262,6 +265,15 @@ fn takes_groups(board: &Board<'_>, _: UnitId, server: ServerId) -> Result<(), Re
 
 fn renews(board: &Board<'_>, _: UnitId, server: ServerId) -> Result<(), Rejection> {
     if board.fit(server) { Ok(()) } else { Err(Rejection::NoLease) }
+}
+
+fn clean(board: &Board<'_>, unit: UnitId, server: ServerId) -> Result<(), Rejection> {
+    match board.snapshot.servers[server].presence {
+        Some(presence) if presence.leftovers.contains_key(board.snapshot.units[unit].name) => {
+            Err(Rejection::Leftover)
+        }
+        _ => Ok(()),
+    }
 }
 
 fn in_pool(board: &Board<'_>, unit: UnitId, server: ServerId) -> Result<(), Rejection> {

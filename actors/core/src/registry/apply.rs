@@ -21,6 +21,7 @@ mod facts;
 mod fencing;
 mod joining;
 mod keys;
+mod leftovers;
 mod levels;
 mod mirror;
 mod monitors;
@@ -152,6 +153,7 @@ impl Change<'_> {
             Command::WatchdogArmed { server, incarnation, timeout } => {
                 self.watchdog_armed(server, *incarnation, *timeout)
             }
+            Command::Leftovers { server, leftovers } => self.leftovers(server, leftovers),
             Command::Announce { server, incarnation, speaks } => self.announce(server, *incarnation, speaks),
             Command::RaiseLevel { level } => self.raise_level(*level),
             Command::FenceLifted { server } => self.fence_lifted(server),

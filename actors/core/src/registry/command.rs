@@ -10,6 +10,7 @@ use super::{
     alerts::AlertCommand,
     claims::ClaimCommand,
     keys::KeysCommand,
+    leftovers::Leftovers,
     level::{Level, Spoken},
     mirror::VolumeCommand,
     passwords::PasswordCommand,
@@ -446,6 +447,13 @@ pub enum Command {
         #[serde(with = "millis")]
         timeout: Duration,
     },
+    /// A server reports the resources that it could not stop when its lease expired (R42). Needs level 11.
+    Leftovers {
+        /// The server that reports.
+        server: ServerName,
+        /// Replaces its previous report; empty once everything has stopped.
+        leftovers: Leftovers,
+    },
     /// A member that keeps the registry says what its program reads.
     Announce {
         /// Who.
@@ -645,6 +653,12 @@ impl fmt::Display for Command {
             }
             Self::WatchdogArmed { server, timeout, .. } => {
                 write!(f, "server {server} has armed a watchdog of {} s", timeout.as_secs())
+            }
+            Self::Leftovers { server, leftovers } if leftovers.is_empty() => {
+                write!(f, "server {server} has stopped its leftover resources")
+            }
+            Self::Leftovers { server, leftovers } => {
+                write!(f, "server {server} could not stop {}", super::leftovers::describe(leftovers))
             }
             Self::Announce { server, speaks, .. } => {
                 write!(

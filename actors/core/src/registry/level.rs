@@ -21,7 +21,8 @@
 //! may still call, changes that come in parts, and wishes that come back from a backup. Level 8: what people and
 //! programs share: alerts that somebody has seen, named groups and locks, and a second authority. Level 9: what
 //! somebody proves who they are with: certificates of members that end, and passwords for the web manager. Level 10:
-//! a `detect` that the cluster sets itself.
+//! a `detect` that the cluster sets itself. Level 11: what an incarnation may still do after it was lost, such as its
+//! leftover resources.
 
 use std::{collections::BTreeSet, fmt};
 
@@ -62,11 +63,13 @@ impl Level {
     pub const CREDENTIALS: Self = Self(9);
     /// With a `detect` that the cluster sets itself, and members that stand for election in turn.
     pub const KNOB: Self = Self(10);
+    /// With what an incarnation may still do after it was lost.
+    pub const INCARNATIONS: Self = Self(11);
 }
 
 /// The highest level that this program knows.
 #[cfg(not(feature = "level-1"))]
-pub const KNOWN: Level = Level::KNOB;
+pub const KNOWN: Level = Level::INCARNATIONS;
 /// The highest level that this program knows.
 #[cfg(feature = "level-1")]
 pub const KNOWN: Level = Level::BASE;
@@ -167,6 +170,7 @@ fn of_command(command: &Command) -> Level {
         Command::Keys { .. } => Level::SHARED,
         Command::Password { .. } => Level::CREDENTIALS,
         Command::SetKnob { .. } => Level::KNOB,
+        Command::Leftovers { .. } => Level::INCARNATIONS,
         Command::Claim { .. } => Level::SHARED,
         Command::Volume { command, .. } => of_volume(command),
     }

@@ -240,6 +240,14 @@ pub enum Refusal {
     /// It has been fenced, and its devices have not let it in again.
     #[error("server {0} has been fenced and was not let in again")]
     StillFenced(ServerName),
+    /// R42: the group must not start beside what is left of it.
+    #[error("server {server} has not stopped all resources of group {group} yet")]
+    Leftover {
+        /// The group that is blocked there.
+        group: GroupName,
+        /// The server with the leftover.
+        server: ServerName,
+    },
     /// It must have stopped first.
     #[error("server {0} is up; stop it first")]
     StillUp(ServerName),

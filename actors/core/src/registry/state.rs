@@ -180,6 +180,9 @@ pub struct Presence {
     /// registry on.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub after_loss: bool,
+    /// The resources that it could not stop when a lease expired (R42). Needs level 11.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub leftovers: super::leftovers::Leftovers,
 }
 
 /// Whether a server takes part.

@@ -17,7 +17,7 @@ use tasuki_core::{
     membership::view::PeerView,
     planted::{self, Planted},
     registry::{
-        Author, Command, State as Registry,
+        Author, Command, Level, State as Registry,
         state::{AfterStop, Presence, ServerMode},
     },
     time::{Timestamp, WallTime},
@@ -39,7 +39,7 @@ pub enum PresenceMsg {
     Look,
     /// What became of presenting this server.
     Presented(Incarnation, Result<(), RegistryError>),
-    /// The others know of the watchdog, or it has to be said again.
+    /// The proposal that reports the watchdog or the leftovers has ended, with success or not.
     Told,
     /// Stop this server, with or without a quorum.
     Leave(AfterStop),
@@ -167,6 +167,9 @@ impl State {
             return;
         }
         let mine = *self.context.incarnation.borrow();
+        if self.report_leftovers(me, &registry, &presence) && mine.0 == 0 {
+            return;
+        }
         if mine.0 == 0 {
             self.present(me, &presence);
             return;
@@ -249,6 +252,34 @@ impl State {
             }
             let _ = me.cast(PresenceMsg::Told); // the actor may have ended
         });
+    }
+
+    /// R42: keeps the registry's list of this server's leftovers current. Returns whether the registry lacks
+    /// one: then this node must not present itself yet, or the leader could give it the blocked group.
+    fn report_leftovers(
+        &mut self,
+        me: &ActorRef<PresenceMsg>,
+        registry: &Registry,
+        known: &Presence,
+    ) -> bool {
+        let leftovers = self.context.ports.agent.leftovers();
+        if leftovers == known.leftovers || registry.level() < Level::INCARNATIONS {
+            return false;
+        }
+        let lacks_one = leftovers.keys().any(|group| !known.leftovers.contains_key(group));
+        if !std::mem::replace(&mut self.telling, true) {
+            let (context, me) = (self.context.clone(), me.clone());
+            tokio::spawn(async move {
+                let server = context.me().clone();
+                let command = Command::Leftovers { server: server.clone(), leftovers };
+                if let Err(error) = propose(&context, Author::Server(server), command, None, Vec::new()).await
+                {
+                    tracing::info!(%error, "the leftovers were not reported; trying again");
+                }
+                let _ = me.cast(PresenceMsg::Told); // the actor may have ended
+            });
+        }
+        lacks_one
     }
 
     /// R5: a lease is granted only to an incarnation that the registry knows.

@@ -23,6 +23,7 @@ fn presence(text: &str) -> Presence {
             _ => None,
         },
         watchdog: None,
+        leftovers: Default::default(),
         speaks: None,
         after_loss: false,
     }

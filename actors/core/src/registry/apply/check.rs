@@ -61,6 +61,9 @@ impl Change<'_> {
         if is_withheld(self.state, server) {
             return Err(Refusal::StillFenced(server.clone()));
         }
+        if self.state.has_leftover(server, group) {
+            return Err(Refusal::Leftover { group: group.clone(), server: server.clone() });
+        }
         self.enabled(group)?;
         if !config.pools.is_empty() && !config.pools.contains(&pool_of(self.state, server)) {
             return Err(Refusal::NotInPool { group: group.clone(), server: server.clone() });

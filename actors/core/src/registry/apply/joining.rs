@@ -117,6 +117,7 @@ impl Change<'_> {
                 watchdog: None,
                 speaks: None,
                 after_loss: false,
+                leftovers: Default::default(),
             },
             |before| Presence { raft_id, speaks: None, ..before },
         );

@@ -15,6 +15,7 @@ use std::{
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tasuki_core::{
     ids::{Epoch, GroupName},
+    planted::{self, Planted},
     registry::State as Registry,
     time::Timestamp,
 };
@@ -204,6 +205,7 @@ impl State {
             }
             stays
         });
+        let leftovers = context.ports.agent.leftovers();
         for key in mine {
             match owned.get(&key) {
                 Some(slot) => {
@@ -212,6 +214,8 @@ impl State {
                         groups.supervisor.cast(SupervisorMsg::Add(groups.child(context, &key, slot)));
                     }
                 }
+                // R42: without an actor the group is neither started nor released.
+                None if leftovers.contains_key(&key.0) && !planted::is(Planted::StartsOverLeftover) => {}
                 None if groups.shared.places.has_other(&key.0, key.1) => {} // looked at again when that has ended
                 None => {
                     let slot = Slot::default();
