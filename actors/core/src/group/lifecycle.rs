@@ -212,6 +212,12 @@ impl Lifecycle {
         &self.config
     }
 
+    /// The dependencies between the resources of [`config`](Self::config).
+    #[must_use]
+    pub fn order(&self) -> &Order {
+        &self.order
+    }
+
     /// Takes one event.
     pub fn on(&mut self, event: Event, now: Timestamp) -> Vec<Action> {
         let mut actions = Vec::new();

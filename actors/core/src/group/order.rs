@@ -2,7 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::{config::GroupConfig, ids::ResourceName};
+use crate::{
+    config::{GroupConfig, ResourceConfig},
+    ids::ResourceName,
+    types::{OcfAgent, Rank},
+};
 
 /// Who depends on whom. Without a list of its own a resource follows the default: by the
 /// [rank](crate::types::Rank) of its type (C7).
@@ -31,7 +35,37 @@ impl Order {
             };
             (name.clone(), needs)
         });
-        Self { needs: needs.collect() }
+        let mut order = Self { needs: needs.collect() };
+        order.put_source_addresses_last(group);
+        order
+    }
+
+    /// `IPsrcaddr` needs the group's addresses even where `depends_on` omits them, unless that makes a cycle.
+    fn put_source_addresses_last(&mut self, group: &GroupConfig) {
+        let sets_source = |resource: &ResourceConfig| {
+            OcfAgent::of(resource.kind.type_name()).is_some_and(OcfAgent::sets_source_address)
+        };
+        for (user, _) in group.resources.iter().filter(|(_, resource)| sets_source(resource)) {
+            for (name, other) in &group.resources {
+                let is_address = other.kind.facts().rank == Rank::Address && !sets_source(other);
+                if is_address && !self.all_needs(name).contains(user) {
+                    self.needs.entry(user.clone()).or_default().insert(name.clone());
+                }
+            }
+        }
+    }
+
+    /// Everything that `resource` depends on, directly or not.
+    #[must_use]
+    pub fn all_needs<'a>(&'a self, resource: &ResourceName) -> BTreeSet<&'a ResourceName> {
+        let direct = |name: &ResourceName| self.needs.get(name).into_iter().flatten();
+        let (mut all, mut open) = (BTreeSet::new(), direct(resource).collect::<Vec<_>>());
+        while let Some(next) = open.pop() {
+            if all.insert(next) {
+                open.extend(direct(next));
+            }
+        }
+        all
     }
 
     /// What must be online before `resource` starts.
@@ -116,6 +150,26 @@ mod tests {
         let circle = order(&[("a", &["b"]), ("b", &["c"]), ("c", &["b"])]).circle();
         let names: Vec<String> = circle.into_iter().flatten().map(|n| n.to_string()).collect();
         assert_eq!(names, ["b", "c", "b"]);
+    }
+
+    #[test]
+    fn ipsrcaddr_needs_the_addresses_of_its_group_unless_they_depend_on_it() {
+        use crate::config::{ResourceKind, TypedConfig};
+        let source_needs = |address_needs: Option<Vec<ResourceName>>| {
+            let resource = |agent: &str, depends_on| {
+                let name = format!("ocf:heartbeat:{agent}").as_str().into();
+                let typed = TypedConfig { name, values: BTreeMap::new(), per_server: BTreeMap::new() };
+                ResourceConfig { depends_on, ..ResourceConfig::of(ResourceKind::Typed(typed)) }
+            };
+            let resources = [
+                ("ip".into(), resource("IPaddr2", address_needs)),
+                ("source".into(), resource("IPsrcaddr", None)),
+            ];
+            let order = Order::of(&GroupConfig { resources: resources.into(), ..GroupConfig::default() });
+            assert_eq!(order.circle(), None);
+            order.all_needs(&"source".into()).len()
+        };
+        assert_eq!([None, Some(vec![]), Some(vec!["source".into()])].map(source_needs), [1, 1, 0]);
     }
 
     #[test]

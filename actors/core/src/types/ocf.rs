@@ -114,10 +114,21 @@ impl<'a> OcfAgent<'a> {
     /// What it starts first and last, as the built-in types do: addresses, then what others run on.
     pub(super) fn rank(self) -> Rank {
         match self.name {
-            "IPaddr2" | "IPaddr" | "IPv6addr" | "IPsrcaddr" => Rank::Address,
+            _ if self.holds_address() || self.sets_source_address() => Rank::Address,
             "Filesystem" | "LVM" | "LVM-activate" | "mdraid" | "Raid1" | "ZFS" => Rank::Storage,
             _ => Rank::Program,
         }
+    }
+
+    /// Whether it adds an address to an interface.
+    pub(crate) fn holds_address(self) -> bool {
+        matches!(self.name, "IPaddr2" | "IPaddr" | "IPv6addr")
+    }
+
+    /// Whether it makes an address the source of the server's routes. The kernel deletes those routes with
+    /// the address, so the agent has to stop first.
+    pub(crate) fn sets_source_address(self) -> bool {
+        self.name == "IPsrcaddr"
     }
 
     /// Whether nothing is left of what it has set up once the programs of that have ended. What has only crashed

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tasuki_core::{
     group::{
+        cleanup::NEEDS,
         end_points::EndPointsFile,
         environment::{ADDRESSES, Situation, in_words, variables},
         lifecycle::Event,
@@ -12,6 +13,7 @@ use tasuki_core::{
     ids::ResourceName,
     placement::dependency::addresses_of,
     time::Timestamp,
+    types::OcfAgent,
 };
 
 use super::State;
@@ -144,6 +146,10 @@ impl State {
             addresses: addresses_of(&registry, &self.group, self.context.me()),
         });
         environment.extend(registry.told_of_roles(&kind, resource, me));
+        if OcfAgent::of(kind.type_name()).is_some() {
+            let needs = self.life.order().all_needs(resource).into_iter().map(ResourceName::as_str);
+            environment.insert(NEEDS.to_owned(), needs.collect::<Vec<_>>().join(" "));
+        }
         let at_lease_end = config.on_quorum_loss.of(kind.only_reads());
         let after_loss = registry.is_after_loss(self.event);
         let (group, resource) = (self.group.clone(), resource.clone());
