@@ -158,10 +158,8 @@ async fn serve(data: &Path, run: &Path, places: Places) -> Result<(), NodeError>
     let agent = Arc::new(agent);
     let prober = prober.following(agent.network());
     let threads = places.of_actors(prober.thread());
-    if guard.lease_end().is_none() {
-        let ended = agent.end_what_outlived_a_lease().await;
-        ended.map_err(|e| NodeError::System("what outlived a lease", std::io::Error::other(e)))?;
-    }
+    let cleaned = agent.clean_up_leftovers(guard.lease_end().is_some()).await;
+    cleaned.map_err(|e| NodeError::System("the records of leftover resources", std::io::Error::other(e)))?;
     let own = own_addresses(&config, &identity);
     let doors = sockets(&config, &own);
     let listeners = bind_tcp(&doors)?;

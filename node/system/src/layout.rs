@@ -48,12 +48,16 @@ impl Layout {
         let folder = fs::metadata(&data_dir)?;
         let instance = format!("{:x}-{:x}", folder.dev(), folder.ino());
         let layout = Self { data_dir, run_dir, instance };
-        let own = [layout.resource_records(), layout.address_records(), layout.disk_records(), layout.logs()];
-        let by_table = TYPES.into_iter().filter(|of| of.facts.by_table);
-        for part in own.into_iter().chain(by_table.map(|of| layout.records_of(of.name))) {
-            fs::create_dir_all(part)?;
-        }
+        layout.create_directories()?;
         Ok(layout)
+    }
+
+    /// Creates the run directory and its subdirectories where they are missing.
+    pub(crate) fn create_directories(&self) -> io::Result<()> {
+        make_private(&self.run_dir)?;
+        let own = [self.resource_records(), self.address_records(), self.disk_records(), self.logs()];
+        let by_table = TYPES.into_iter().filter(|of| of.facts.by_table);
+        own.into_iter().chain(by_table.map(|of| self.records_of(of.name))).try_for_each(fs::create_dir_all)
     }
 
     /// What survives a boot.

@@ -2,21 +2,27 @@
 //! `TASUKI_LOG` says how much.
 
 use std::{
+    collections::HashMap,
     env,
     io::{self, IsTerminal as _, Write},
     os::fd::AsFd,
+    sync::{Mutex, PoisonError},
+    time::{Duration, Instant},
 };
 
 use nix::{
     poll::{PollFd, PollFlags, PollTimeout, poll},
     sys::stat::fstat,
 };
-use tracing::{Level, Metadata};
+use tracing::{Level, Metadata, callsite::Identifier};
 use tracing_subscriber::{EnvFilter, fmt::MakeWriter};
 
 const DEFAULT: &str = "info,openraft=error,ractor=off";
 /// A pipe that is ready takes at least so many bytes without waiting.
 const AT_ONCE: usize = 4096;
+/// One statement of the guard may log this many lines in a row, and then one in each [`REFILL`].
+const BURST: u32 = 20;
+const REFILL: Duration = Duration::from_secs(5);
 
 /// What is written.
 #[must_use]
@@ -31,7 +37,7 @@ pub fn without_waiting() {
         .with_env_filter(filter())
         .with_ansi(io::stderr().is_terminal())
         .with_target(false)
-        .with_writer(Weighed::new(|| Lossy(io::stderr())));
+        .with_writer(RateLimited::new(Weighed::new(|| Lossy(io::stderr()))));
     // An error says that somebody else, a test for example, keeps the log already.
     let _ = log.try_init();
 }
@@ -96,6 +102,74 @@ impl<W: Write> Write for WeighedWriter<W> {
     }
 }
 
+/// Summarises the lines of a statement that logs too often: the next line that passes says how many were dropped.
+struct RateLimited<M> {
+    make: M,
+    statements: Mutex<HashMap<Identifier, Allowance>>,
+}
+
+struct Allowance {
+    /// When the whole burst is available again.
+    full_at: Instant,
+    dropped: u64,
+}
+
+impl Allowance {
+    /// How many lines were dropped before this one; `None` if this one is dropped too.
+    fn admit(&mut self, now: Instant) -> Option<u64> {
+        if self.full_at.saturating_duration_since(now) > REFILL * (BURST - 1) {
+            self.dropped += 1;
+            return None;
+        }
+        self.full_at = self.full_at.max(now) + REFILL;
+        Some(std::mem::take(&mut self.dropped))
+    }
+}
+
+impl<M> RateLimited<M> {
+    fn new(make: M) -> Self {
+        Self { make, statements: Mutex::default() }
+    }
+}
+
+impl<'a, M: MakeWriter<'a>> MakeWriter<'a> for RateLimited<M> {
+    type Writer = RateLimitedWriter<M::Writer>;
+
+    fn make_writer(&'a self) -> Self::Writer {
+        RateLimitedWriter { dropped: Some(0), to: self.make.make_writer() }
+    }
+
+    fn make_writer_for(&'a self, of: &Metadata<'_>) -> Self::Writer {
+        let (mut all, now) = (self.statements.lock().unwrap_or_else(PoisonError::into_inner), Instant::now());
+        let dropped = all.entry(of.callsite()).or_insert(Allowance { full_at: now, dropped: 0 }).admit(now);
+        RateLimitedWriter { dropped, to: self.make.make_writer_for(of) }
+    }
+}
+
+struct RateLimitedWriter<W> {
+    /// The result of [`Allowance::admit`].
+    dropped: Option<u64>,
+    to: W,
+}
+
+impl<W: Write> Write for RateLimitedWriter<W> {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        match self.dropped {
+            None => {}
+            Some(0) => self.to.write_all(line)?,
+            Some(count) => {
+                let summary = format!(" ({count} similar lines were dropped)\n");
+                self.to.write_all(&[line.trim_ascii_end(), summary.as_bytes()].concat())?;
+            }
+        }
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.to.flush()
+    }
+}
+
 /// Writes what can be written at once, and drops the rest.
 struct Lossy<W>(W);
 
@@ -150,6 +224,26 @@ mod tests {
         };
         assert_eq!(said(true), "<4> WARN lala owns web\n<6> INFO all is well\n");
         assert_eq!(said(false), " WARN lala owns web\n INFO all is well\n");
+    }
+
+    #[test]
+    fn a_statement_that_floods_the_log_is_summarised_and_silences_no_other() {
+        let kept = Kept::default();
+        let make = kept.clone();
+        let log = tracing_subscriber::fmt().with_writer(RateLimited::new(move || make.clone())).finish();
+        tracing::subscriber::with_default(log, || {
+            (0..1000).for_each(|_| tracing::error!("again"));
+            tracing::error!("news");
+        });
+        let text = String::from_utf8(kept.0.lock().unwrap().clone()).unwrap();
+        assert_eq!((text.matches("again").count(), text.matches("news").count()), (20, 1));
+
+        let now = Instant::now();
+        let mut allowance = Allowance { full_at: now, dropped: 0 };
+        assert_eq!((0..1000).filter_map(|_| allowance.admit(now)).count(), 20);
+        let mut writer = RateLimitedWriter { dropped: allowance.admit(now + REFILL), to: Vec::new() };
+        writer.write_all(b"again\n").unwrap();
+        assert_eq!(writer.to, b"again (980 similar lines were dropped)\n");
     }
 
     #[test]

@@ -1,5 +1,5 @@
-//! Priority and locked memory, as far as permitted: so that guard and node run in time on a machine
-//! that is busy or short of memory.
+//! Priority, locked memory and protection from the OOM killer, as far as permitted: so that guard and node run
+//! in time on a machine that is busy or short of memory.
 //!
 //! The guard, one thread that waits for nobody, has real-time priority, and so has the node's thread for
 //! leases. The node's other threads must not:
@@ -8,7 +8,10 @@
 //! only within one session where it groups tasks by session (`sched_autogroup`): so the session gets
 //! the same, if it is the guard's own.
 
-use std::{fs, io};
+use std::{
+    fs, io,
+    sync::atomic::{AtomicBool, Ordering},
+};
 
 use nix::{
     sys::{
@@ -17,7 +20,7 @@ use nix::{
     },
     unistd::{geteuid, getpid, getsid},
 };
-use rustix::process::setpriority_process;
+use rustix::process::{self, Rlimit, setpriority_process};
 
 /// 28 times the weight of an ordinary thread.
 const THREAD_NICE: i32 = -15;
@@ -28,6 +31,15 @@ const HIGHEST: i32 = 99;
 const LOWEST: i32 = 1;
 /// Where the nice value of a process's session is, on kernels that have one.
 const SESSION_NICE: &str = "/proc/self/autogroup";
+/// Processor time that the guard may use at real-time priority without sleeping once, in microseconds.
+const REAL_TIME_LIMIT_US: u64 = 500_000;
+/// The OOM killer never chooses the guard.
+pub const GUARD_OOM_SCORE: i32 = -1000;
+/// The OOM killer chooses the node only if that has taken most of the memory itself; the guard then starts another.
+pub const NODE_OOM_SCORE: i32 = -900;
+
+/// Set by the handler of SIGXCPU.
+static DEMOTED: AtomicBool = AtomicBool::new(false);
 
 /// What was permitted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -85,6 +97,47 @@ pub fn watcher_in_time() -> bool {
     real_time(LOWEST)
 }
 
+/// Makes a process with one thread lose its real-time priority when it spins (`RLIMIT_RTTIME`). Only the soft limit
+/// is set: at the hard limit the kernel would kill the process.
+pub fn limit_real_time() {
+    let hard = process::getrlimit(process::Resource::Rttime).maximum;
+    if kernel::demote_at_sigxcpu().is_ok() {
+        set_real_time_limit(Some(hard.map_or(REAL_TIME_LIMIT_US, |hard| hard.min(REAL_TIME_LIMIT_US))));
+    }
+}
+
+/// For the guard's children, which inherit its limit but not its signal handler.
+pub fn lift_real_time_limit() {
+    set_real_time_limit(process::getrlimit(process::Resource::Rttime).maximum);
+}
+
+fn set_real_time_limit(current: Option<u64>) {
+    let limit = Rlimit { current, ..process::getrlimit(process::Resource::Rttime) };
+    let _a_soft_limit_needs_no_privilege = process::setrlimit(process::Resource::Rttime, limit);
+}
+
+/// Whether the limit of [`limit_real_time`] was reached since the last call.
+#[must_use]
+pub fn was_demoted() -> bool {
+    DEMOTED.swap(false, Ordering::Relaxed)
+}
+
+/// Sets this process's `oom_score_adj`; returns whether that was permitted. Lowering it needs `CAP_SYS_RESOURCE`.
+pub fn protect_from_oom_killer(score: i32) -> bool {
+    fs::write("/proc/self/oom_score_adj", score.to_string()).is_ok()
+}
+
+/// Takes an inherited protection from this process (`None`) or from a child that has just been started.
+pub fn expose_to_oom_killer(child: Option<u32>) {
+    let process = child.map_or_else(|| "self".to_owned(), |pid| pid.to_string());
+    let _it_may_have_exited = reset_oom_score(format!("/proc/{process}/oom_score_adj").as_ref());
+}
+
+/// A positive score stays: an administrator has set it for the whole service.
+fn reset_oom_score(file: &std::path::Path) -> io::Result<()> {
+    if fs::read_to_string(file)?.starts_with('-') { fs::write(file, "0") } else { Ok(()) }
+}
+
 fn may_lock() -> bool {
     geteuid().is_root() || getrlimit(Resource::RLIMIT_MEMLOCK).is_ok_and(|(soft, _)| soft == u64::MAX)
 }
@@ -104,12 +157,30 @@ enum Policy {
     Ordinary,
 }
 
-/// The one call that no safe binding offers.
+/// The calls that no safe binding offers.
 #[allow(unsafe_code)]
 mod kernel {
-    use nix::{errno::Errno, libc};
+    use std::sync::atomic::Ordering;
 
-    use super::Policy;
+    use nix::{
+        errno::Errno,
+        libc,
+        sys::signal::{SigHandler, Signal, signal},
+    };
+
+    use super::{DEMOTED, Policy};
+
+    /// A handler, not a signalfd: the loop that would read that may be the one that is stuck.
+    pub(super) fn demote_at_sigxcpu() -> nix::Result<()> {
+        extern "C" fn demote(_: libc::c_int) {
+            let errno = Errno::last_raw();
+            let _lowering_is_always_permitted = schedule(Policy::Ordinary);
+            DEMOTED.store(true, Ordering::Relaxed);
+            Errno::set_raw(errno);
+        }
+        // SAFETY: the handler makes one system call and one atomic store, and restores errno.
+        unsafe { signal(Signal::SIGXCPU, SigHandler::Handler(demote)) }.map(drop)
+    }
 
     /// Sets this thread's policy, which its children do not inherit, and neither a low nice value.
     pub(super) fn schedule(policy: Policy) -> nix::Result<()> {
@@ -129,6 +200,16 @@ mod kernel {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
+
+    #[test]
+    fn a_program_loses_an_inherited_oom_protection_and_keeps_a_raised_score() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for (inherited, kept) in [("-900\n", "0"), ("0\n", "0\n"), ("200\n", "200\n")] {
+            fs::write(file.path(), inherited).unwrap();
+            reset_oom_score(file.path()).unwrap();
+            assert_eq!(fs::read_to_string(file.path()).unwrap(), kept);
+        }
+    }
 
     #[test]
     fn no_program_outranks_the_guard() {

@@ -40,7 +40,7 @@ pub use self::{
     frame::Mac,
     network::Network,
     probe::probe_duplicate,
-    route::Route,
+    route::{Route, detach_routes},
     watch::{Watch, WatchOptions, watch},
 };
 use self::{

@@ -167,6 +167,24 @@ impl Netlink {
         self.request(libc::RTM_NEWROUTE, flags, &route_body(route)).map(|_| ())
     }
 
+    /// Takes `source` out of every IPv4 route that has it as its preferred source. `instead` gives the new one
+    /// for a route's interface and destination, or `None` for a route that is to stay as it is. A route over a
+    /// gateway gets none: the kernel then chooses.
+    pub(super) fn replace_source(
+        &mut self,
+        source: Ipv4Addr,
+        instead: impl Fn(u32, Ipv4Addr) -> Option<Ipv4Addr>,
+    ) -> Result<(), AddressError> {
+        let messages = self.dump(libc::RTM_GETROUTE, "list routes")?;
+        let mut outcome = Ok(());
+        for body in messages.iter().filter_map(|(_, body)| with_other_source(body, source, &instead)) {
+            let replaced = self.request(libc::RTM_NEWROUTE, libc::NLM_F_ACK | libc::NLM_F_REPLACE, &body);
+            outcome = outcome
+                .and(replaced.map(drop).map_err(|error| AddressError::kernel("change a route", error)));
+        }
+        outcome
+    }
+
     /// Removes exactly this route.
     pub(super) fn delete_route(&mut self, route: &Routed) -> io::Result<()> {
         self.request(libc::RTM_DELROUTE, libc::NLM_F_ACK, &route_body(route)).map(|_| ())
@@ -344,6 +362,38 @@ fn route_body(Routed { index, route }: &Routed) -> Vec<u8> {
         put_attribute(&mut body, RTA_PRIORITY, &metric.to_ne_bytes());
     }
     body
+}
+
+/// A route as the kernel listed it, with all its attributes but the preferred source.
+fn with_other_source(
+    body: &[u8],
+    source: Ipv4Addr,
+    instead: impl Fn(u32, Ipv4Addr) -> Option<Ipv4Addr>,
+) -> Option<Vec<u8>> {
+    const RTNH_F_ONLINK: u32 = 4;
+    let [family, .., kind] = bytes_at::<8>(body, 0)?;
+    let attributes: Vec<_> = split_attributes(body.get(ROUTE_HEADER..)?).collect();
+    let value =
+        |wanted| attributes.iter().find(|(kind, _)| *kind == wanted).and_then(|(_, it)| bytes_at(it, 0));
+    if i32::from(family) != libc::AF_INET
+        || kind != libc::RTN_UNICAST
+        || value(RTA_PREFSRC)? != source.octets()
+    {
+        return None;
+    }
+    // The kernel lists flags such as "linkdown" that it refuses in a request.
+    let flags = u32::from_ne_bytes(bytes_at(body, 8)?) & RTNH_F_ONLINK;
+    let mut changed = [body.get(..8)?, &flags.to_ne_bytes()].concat();
+    for (kind, value) in attributes.iter().filter(|(kind, _)| *kind != RTA_PREFSRC) {
+        put_attribute(&mut changed, *kind, value);
+    }
+    if value(RTA_GATEWAY).is_none()
+        && let Some(index) = value(RTA_OIF)
+    {
+        let own = instead(u32::from_ne_bytes(index), value(RTA_DST).unwrap_or_default().into())?;
+        put_attribute(&mut changed, RTA_PREFSRC, &own.octets());
+    }
+    Some(changed)
 }
 
 fn read_route(body: &[u8]) -> Option<Routed> {

@@ -1,11 +1,12 @@
 //! Routes that leave from a floating address. When that address goes, whoever takes it away, the kernel takes
 //! its routes with it: nothing of them is left for the guard.
 
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 
 use super::{
     AddressError,
     netlink::{Netlink, Routed},
+    subnet,
 };
 
 /// A route of IPv4 in the main table.
@@ -57,4 +58,23 @@ impl Route {
     pub fn is_present(&self) -> Result<bool, AddressError> {
         Ok(Netlink::open()?.routes()?.iter().any(|one| one.route == *self))
     }
+}
+
+/// Makes the server's routes independent of `source`, so that the kernel does not delete them with that address.
+/// The route of a subnet in which the server has no other address is left to go with it.
+///
+/// # Errors
+/// The first one met, after all routes have been tried.
+pub fn detach_routes(source: Ipv4Addr) -> Result<(), AddressError> {
+    let mut netlink = Netlink::open()?;
+    let addresses = netlink.addresses()?;
+    netlink.replace_source(source, |index, destination| {
+        addresses.iter().find_map(|own| match own.address {
+            IpAddr::V4(address) if own.index == index && address != source => {
+                let reaches = subnet::same_subnet(own.address, destination.into(), own.prefix);
+                (reaches || destination.is_unspecified()).then_some(address)
+            }
+            _ => None,
+        })
+    })
 }

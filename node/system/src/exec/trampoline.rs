@@ -116,6 +116,7 @@ fn become_program(order: Order, report: &mut File) -> Result<Infallible, String>
         left::go_on_under_a_keeper(cgroup, report)?;
     }
 
+    crate::scheduling::expose_to_oom_killer(None);
     // The guard needs real-time priority; what it watches over must not outrank it.
     let never = Rlimit { current: Some(0), maximum: Some(0) };
     setrlimit(Resource::Rtprio, never).map_err(|error| failed("real-time priority", &error))?;

@@ -34,7 +34,7 @@ use super::{
         ENDS_UNITS_VARIABLE, GUARD_PID_VARIABLE, SOCKET_VARIABLE, STARTS_VARIABLE, ToGuard, ToNode, hear, say,
     },
 };
-use crate::{clock, process::ProcessId, readable::readable};
+use crate::{clock, process::ProcessId, readable::readable, scheduling};
 
 /// How long a guard that has just started its node may take to speak.
 const WELCOME_PATIENCE: Duration = Duration::from_secs(5);
@@ -53,6 +53,8 @@ pub fn die_with_parent() -> Result<(), GuardError> {
     if guard != Some(getppid().as_raw()) {
         return Err(GuardError::NoGuard);
     }
+    scheduling::lift_real_time_limit();
+    scheduling::protect_from_oom_killer(scheduling::NODE_OOM_SCORE);
     // The guard reads its signals from a descriptor, and its mask is inherited.
     SigSet::empty().thread_set_mask().map_err(|error| GuardError::io("signal mask")(error.into()))
 }
@@ -201,7 +203,7 @@ impl GuardClient {
     }
 
     /// Whether the guard held no lease when it started this process: it had made sure that nothing
-    /// of the nodes before it runs.
+    /// of the nodes before it runs, apart from what its [`LeftoverFile`](super::LeftoverFile) lists.
     #[must_use]
     pub fn held_nothing(&self) -> bool {
         self.shared.held_nothing

@@ -10,15 +10,24 @@
 //!     ├────────────────────────────────┤       nothing runs, node ended
 //!     └──► Leaving ────────────────────┘  Stopping ─────────────► Done
 //! ```
+//!
+//! A resource that does not stop must not keep the server out of the cluster (R42). One second after the budget,
+//! `Stopping` ends in spite of it, and the guard goes on stopping the leftovers beside the new node.
+
+mod petting;
 
 use std::{fmt, time::Duration};
 
 use tasuki_core::{
     config::OnHang,
+    group::cleanup::poll_interval,
     membership::hang::{Patience, SignsOfLife, Watched},
+    planted::{self, Planted},
     registry::state::AfterStop,
     time::Timestamp,
 };
+
+pub use self::petting::{WatchdogRule, watchdog_cost};
 
 /// Something that happened to the guard.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -76,16 +85,23 @@ pub enum Event {
         /// What becomes of the machine.
         after: AfterStop,
     },
-    /// The node has ended, for whatever reason, or could not be started.
+    /// The node has ended, for whatever reason.
     NodeEnded,
+    /// The node's program could not be executed.
+    NodeNotStarted,
     /// Time passed that the boot clock did not count, or the other way round (R38).
     ClockJumped,
     /// An operator or init asks the guard to end.
     AskedToEnd,
     /// Everything that was to be stopped has stopped.
     AllStopped,
-    /// Something has not stopped yet.
+    /// The node has not ended yet, or the guard cannot tell what runs.
     StillRunning,
+    /// Only resources have not stopped yet, and a new node would learn which.
+    LeftOver {
+        /// Each of them has failed to stop at least once, or waits for one that has.
+        stuck: bool,
+    },
     /// Time has passed.
     Tick,
 }
@@ -139,7 +155,7 @@ pub enum Action {
     /// SIGKILL to the node: it sends nothing any more (R10).
     KillNode,
     /// Kill what runs and drop the addresses; answered with [`Event::AllStopped`] (which, after
-    /// `KillNode`, includes the node) or [`Event::StillRunning`], at the deadline at the latest.
+    /// `KillNode`, includes the node), [`Event::LeftOver`] or [`Event::StillRunning`], at the deadline at the latest.
     StopAll {
         /// Why.
         cause: Cause,
@@ -181,6 +197,8 @@ pub struct Decider {
     to_leave: Option<AfterStop>,
     /// How many nodes in a row have ended soon after their start.
     early_ends: u32,
+    /// A watchdog resets the machine if something outlasts the budget.
+    has_watchdog: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -220,8 +238,11 @@ const STARTS_AT_ONCE: u32 = 3;
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 /// How long a node that left may take to end.
 const LEAVE_PATIENCE: Duration = Duration::from_secs(2);
-/// Between two looks at what should have stopped.
-const RETRY: Duration = Duration::from_millis(5);
+/// The pause after a node could not be executed.
+const START_RETRY: Duration = Duration::from_millis(50);
+/// How long after its budget the guard waits for resources before it reports them as leftovers. An agent's
+/// `stop` often takes longer than a budget of 50 ms, and that is no reason to block its group.
+pub const LEFTOVER_GRACE: Duration = Duration::from_secs(1);
 
 impl Decider {
     /// Before [`Event::Started`].
@@ -238,7 +259,14 @@ impl Decider {
             ending: false,
             to_leave: None,
             early_ends: 0,
+            has_watchdog: false,
         }
+    }
+
+    /// With an armed watchdog the guard never goes on beside a leftover: the other servers rely on the reset.
+    #[must_use]
+    pub fn with_watchdog(self, has_watchdog: bool) -> Self {
+        Self { has_watchdog, ..self }
     }
 
     /// These may change with the cluster's configuration.
@@ -264,7 +292,8 @@ impl Decider {
         self.phase == Phase::Done
     }
 
-    /// When [`Event::Tick`] is due at the latest.
+    /// When [`Event::Tick`] is due at the latest. It is never before `now`, and it is later than `now` once
+    /// [`Event::AllHeard`] and [`Event::Tick`] have been handled at `now`.
     #[must_use]
     pub fn next_tick(&self, now: Timestamp) -> Option<Timestamp> {
         let start = match self.node {
@@ -274,13 +303,28 @@ impl Decider {
         let phase = match &self.phase {
             Phase::Serving | Phase::Done => None,
             Phase::Leaving { until, .. } => Some(*until),
-            Phase::Stopping { .. } => Some(now + RETRY),
+            Phase::Stopping { deadline, .. } => Some(now + poll_interval(*deadline, now)),
         };
         let hang = match self.phase {
-            Phase::Serving => self.signs.next_overdue(self.patience.at(now)),
+            Phase::Serving if matches!(self.node, Node::Runs { .. }) => {
+                self.signs.next_overdue(self.patience.at(now))
+            }
             _ => None,
         };
-        [self.lease_end, start, phase, hang].into_iter().flatten().min()
+        if planted::is(Planted::TickInPast) {
+            return [self.lease_end, start, phase, hang].into_iter().flatten().min();
+        }
+        let expiry = self.lease_end.filter(|_| self.acts_on_expiry());
+        [expiry, start, phase, hang].into_iter().flatten().min().map(|tick| tick.max(now))
+    }
+
+    /// False once the guard is already killing everything; the expired lease is then kept only for the watchdog.
+    fn acts_on_expiry(&self) -> bool {
+        match &self.phase {
+            Phase::Serving | Phase::Leaving { .. } => true,
+            Phase::Stopping { cause, .. } => matches!(cause, Cause::GivenBack | Cause::Leaving),
+            Phase::Done => false,
+        }
     }
 
     /// Takes one event.
@@ -310,10 +354,12 @@ impl Decider {
                 Vec::new()
             }
             Event::Left { after } => self.left(after, now),
-            Event::NodeEnded => self.node_ended(now),
+            Event::NodeEnded => self.node_ended(Duration::ZERO, now),
+            Event::NodeNotStarted => self.node_ended(START_RETRY, now),
             Event::AskedToEnd => self.asked_to_end(now),
             Event::AllStopped => self.all_stopped(now),
             Event::StillRunning => self.still_running(now),
+            Event::LeftOver { stuck } => self.left_over(stuck, now),
             Event::Tick => self.tick(now),
         }
     }
@@ -392,7 +438,7 @@ impl Decider {
         }
     }
 
-    fn node_ended(&mut self, now: Timestamp) -> Vec<Action> {
+    fn node_ended(&mut self, least_pause: Duration, now: Timestamp) -> Vec<Action> {
         let early = matches!(self.node, Node::Runs { since } if now.since(since) < EARLY);
         self.early_ends = if early { self.early_ends + 1 } else { 0 };
         let leased = self.lease_end.is_some_and(|end| end > now);
@@ -402,7 +448,7 @@ impl Decider {
             None => Duration::ZERO,
             Some(more) => (Duration::from_millis(100) * 2_u32.pow(more.min(6))).min(LONGEST_PAUSE),
         };
-        self.node = Node::Ended { start_at: now + pause };
+        self.node = Node::Ended { start_at: now + pause.max(least_pause) };
         self.signs.forget();
         match self.phase {
             Phase::Leaving { after, .. } => {
@@ -462,19 +508,32 @@ impl Decider {
         }
     }
 
+    fn left_over(&mut self, stuck: bool, now: Timestamp) -> Vec<Action> {
+        let mut actions = self.still_running(now);
+        let Phase::Stopping { deadline, then, .. } = &self.phase else { return actions };
+        if now < *deadline + LEFTOVER_GRACE || self.has_watchdog || planted::is(Planted::LeftoverBlocksNode) {
+            return actions;
+        }
+        actions.extend(match then {
+            Then::Serve => self.all_stopped(now),
+            // No guard follows this one, so every agent gets one whole attempt.
+            Then::End { .. } if stuck => self.all_stopped(now),
+            // R7: never acknowledged. The other servers wait for the lease to expire.
+            Then::Acknowledge { .. } if stuck => self.stand_down(Cause::Leaving, now + self.budget),
+            Then::End { .. } | Then::Acknowledge { .. } => Vec::new(),
+        });
+        actions
+    }
+
     fn tick(&mut self, now: Timestamp) -> Vec<Action> {
         let over = self.lease_end.is_some_and(|end| end <= now);
         match &self.phase {
-            Phase::Stopping { cause: Cause::GivenBack | Cause::Leaving, .. }
-            | Phase::Serving
-            | Phase::Leaving { .. }
-                if over =>
-            {
+            _ if over && self.acts_on_expiry() => {
                 let end = self.lease_end.unwrap_or(now);
                 self.stand_down(Cause::LeaseEnded, end + self.budget)
             }
             Phase::Stopping { cause, deadline, .. } => {
-                // Once the budget is used up, each look may take one more of it.
+                // Once the budget is used up, each attempt may wait for the node for one more.
                 let deadline = if now < *deadline { *deadline } else { now + self.budget };
                 let mut actions = vec![Action::StopAll { cause: cause.clone(), deadline }];
                 if *cause != Cause::GivenBack {
@@ -534,39 +593,7 @@ impl Decider {
     }
 }
 
-/// The watchdog's part of the promise.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct WatchdogRule {
-    /// The machine is reset when the watchdog was not petted for this long.
-    pub timeout: Duration,
-    /// What the guard has, after a lease's end, to stop everything.
-    pub budget: Duration,
-    /// What a slow watchdog adds to the takeover wait: see [`watchdog_cost`].
-    pub cost: Duration,
-}
-
-impl WatchdogRule {
-    /// Whether the watchdog may be petted (R9, R10).
-    ///
-    /// With a lease: only while the reset that this petting puts off still comes by the time
-    /// everything must have stopped. Without a lease: only when nothing runs, because then there
-    /// is nothing that a reset would have to stop.
-    #[must_use]
-    pub fn may_pet(&self, now: Timestamp, lease_end: Option<Timestamp>, runs: bool) -> bool {
-        match lease_end {
-            Some(end) => now + self.timeout <= end + self.budget + self.cost,
-            None => !runs,
-        }
-    }
-}
-
-/// How much a watchdog adds to the takeover wait: what its time-out is longer than three quarters
-/// of the lease and the budget. (Petting must be allowed for some time after each renewal, here
-/// for a quarter of the lease.) `config check` says so to the operator.
-#[must_use]
-pub fn watchdog_cost(timeout: Duration, lease: Duration, budget: Duration) -> Duration {
-    timeout.saturating_sub(lease * 3 / 4 + budget)
-}
-
+#[cfg(test)]
+mod leftover_tests;
 #[cfg(test)]
 mod tests;

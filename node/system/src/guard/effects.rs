@@ -1,51 +1,46 @@
 //! What the guard does: processes, addresses, files. Nothing here decides.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, btree_map::Entry},
+    collections::BTreeSet,
     ffi::OsString,
     fs::{self, File, OpenOptions},
     io::{self, Write},
     os::{
         fd::{AsFd, BorrowedFd, OwnedFd},
-        unix::{fs::FileExt, process::CommandExt},
+        unix::fs::{FileExt, MetadataExt as _},
     },
     path::Path,
-    process::{Command, ExitStatus, Stdio},
+    process::{Command, ExitStatus},
     time::Duration,
 };
 
 use nix::{
-    errno::Errno,
     sys::wait::{WaitPidFlag, WaitStatus, waitpid},
     unistd::Pid,
 };
 use rustix::process::{Signal, pidfd_send_signal};
 use serde::{Deserialize, Serialize};
-use tasuki_core::{
-    config::AtLeaseEnd,
-    ids::{BootId, GroupName, ResourceName},
-    time::Timestamp,
-    types::OCF,
-};
+use tasuki_core::{group::cleanup::Name, ids::BootId, time::Timestamp};
 
-use super::protocol::{
-    self, ENDS_UNITS_VARIABLE, GUARD_PID_VARIABLE, SOCKET_VARIABLE, STARTS_VARIABLE, ToNode,
+use super::{
+    cleaner::Cleaner,
+    decide::Event,
+    protocol::{self, ENDS_UNITS_VARIABLE, GUARD_PID_VARIABLE, SOCKET_VARIABLE, STARTS_VARIABLE, ToNode},
+    record_cache::RecordCache,
 };
 use crate::{
-    address::{self, HeldAddress},
     clock,
-    confinement::{CONFINEMENT_VARIABLE, Cell, Confinement, HeldUnit, Part, UnitGroup},
+    confinement::{CONFINEMENT_VARIABLE, Confinement},
     layout::Layout,
     process::{self, ProcessId},
-    records::{ExecRecord, Record, Records, Undo},
 };
 
 /// The guard's hold on this server.
 #[derive(Debug)]
 pub(super) struct Hands {
-    pub(super) layout: Layout,
+    layout: Layout,
     pub(super) confinement: Confinement,
-    pub(super) boot: BootId,
+    boot: BootId,
     node_command: Vec<OsString>,
     /// How many nodes were started.
     starts: u32,
@@ -53,27 +48,21 @@ pub(super) struct Hands {
     /// How the node ended, until somebody asks.
     node_ended: Option<String>,
     lease_file: File,
-    programs: Records<ExecRecord>,
-    addresses: Records<HeldAddress>,
-    units: Records<HeldUnit>,
-    /// What agents have set up that no process holds.
-    set_up: Records<Undo>,
-    undoing: BTreeMap<Name, Undoing>,
+    cache: RecordCache,
+    cleaner: Cleaner,
+    /// The stop that is under way, until it ends or a node starts.
+    stop: Option<Stop>,
 }
 
-/// An agent that undoes what it has set up.
 #[derive(Debug)]
-struct Undoing {
-    process: Pid,
-    since: Timestamp,
-    /// Whether it has done it, once it has ended.
-    done: Option<bool>,
+struct Stop {
+    /// The arguments of [`Hands::stop_all`]. With other ones, another stop begins.
+    with_node: bool,
+    spare: bool,
+    spared: BTreeSet<Name>,
+    /// Without cgroups: a process that lost its mark may still be alive.
+    has_strays: bool,
 }
-
-/// An agent that has failed to undo it is asked again no sooner.
-const UNDO_AGAIN_AFTER: Duration = Duration::from_secs(1);
-
-type Name = (GroupName, ResourceName);
 
 #[derive(Debug)]
 struct NodeProcess {
@@ -85,9 +74,9 @@ struct NodeProcess {
 
 /// What a file of this boot holds.
 #[derive(Debug, Serialize, Deserialize)]
-struct OfBoot<T> {
-    boot: BootId,
-    content: T,
+pub(super) struct OfBoot<T> {
+    pub(super) boot: BootId,
+    pub(super) content: T,
 }
 
 /// The lease file has one length, so that one write replaces it.
@@ -100,15 +89,10 @@ impl Hands {
         boot: BootId,
         node_command: Vec<OsString>,
     ) -> io::Result<Self> {
-        let lease_file =
-            OpenOptions::new().read(true).write(true).create(true).truncate(false).open(layout.lease())?;
+        let lease_file = open_lease_file(&layout)?;
         let node = read_of_boot::<ProcessId>(&fs::read(layout.node_process()).unwrap_or_default(), &boot)
             .and_then(|id| Some(NodeProcess { id, fd: id.open()?, socket: None }));
-        let programs = Records::new(layout.resource_records(), boot.clone());
-        let addresses = Records::new(layout.address_records(), boot.clone());
-        let units = Records::new(layout.unit_records(), boot.clone());
-        let set_up = Records::new(layout.records_of(OCF), boot.clone());
-        let undoing = BTreeMap::new();
+        let (cache, cleaner) = (RecordCache::new(&layout), Cleaner::new(&layout, confinement.clone(), &boot));
         Ok(Self {
             layout,
             confinement,
@@ -118,11 +102,9 @@ impl Hands {
             node,
             node_ended: None,
             lease_file,
-            programs,
-            addresses,
-            units,
-            set_up,
-            undoing,
+            cache,
+            cleaner,
+            stop: None,
         })
     }
 
@@ -142,50 +124,37 @@ impl Hands {
     /// Whether something of this server runs that must not without a lease. When that cannot be found
     /// out, it counts as so.
     pub(super) fn runs(&self) -> bool {
-        let left = self.left_at_lease_end();
-        let other =
-            |group: &GroupName, resource: &ResourceName| !left.contains(&(group.clone(), resource.clone()));
-        self.confinement.running().map_or(true, |all| all.keys().any(|(group, name)| other(group, name)))
-            || self
-                .programs
-                .all()
-                .map_or(true, |records| records.iter().any(|one| other(&one.group, &one.resource)))
-            || self.addresses.all().map_or(true, |records| !records.is_empty())
-            || self.set_up.all().map_or(true, |records| !records.is_empty())
-            || self.units().map_or(true, |units| {
-                units.iter().any(|unit| unit.members().map_or(true, |all| !all.is_empty()))
-            })
+        self.cleaner.runs(self.remembered().is_none_or(|end| end <= clock::now()))
     }
 
-    /// Where the services are that systemd runs for the cluster. Their records are the node's: it has to tell
-    /// systemd when they are the cluster's no more.
-    fn units(&self) -> io::Result<Vec<UnitGroup>> {
-        Ok(self.units.all()?.into_iter().map(|record| record.content.group).collect())
-    }
-
-    fn forbid_units(&self) -> io::Result<()> {
-        match fs::remove_file(self.layout.unit_permit()) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-            Ok(()) | Err(_) => Ok(()),
+    /// Keeps a copy of the records, and restores the run directory if it was deleted.
+    pub(super) fn watch_run_directory(&mut self) {
+        if !self.restore_run_directory() {
+            self.cache.refresh();
         }
     }
 
-    /// What a guard left at a lease's end as its records ask: what stands still, and what may run on.
-    fn left_at_lease_end(&self) -> BTreeSet<Name> {
-        let marked = self.programs.all().unwrap_or_default();
-        let marked = marked.into_iter().filter(|record| match record.content.at_lease_end {
-            AtLeaseEnd::Stop => false,
-            AtLeaseEnd::Freeze => {
-                let cell = self.confinement.cell(&record.group, &record.resource, Part::Main);
-                cell.is_frozen().unwrap_or(false)
-            }
-            AtLeaseEnd::RunOn => self.lease_has_ended(),
+    /// Returns whether the directory had been deleted.
+    fn restore_run_directory(&mut self) -> bool {
+        if self.cache.is_intact() && self.lease_file.metadata().is_ok_and(|file| file.nlink() > 0) {
+            return false;
+        }
+        let end = self.remembered();
+        let restored = self.layout.create_directories().and_then(|()| {
+            self.cache.restore()?;
+            self.lease_file = open_lease_file(&self.layout)?;
+            self.remember(end)?;
+            self.confinement.remember(&self.layout)
         });
-        marked.map(|record| (record.group, record.resource)).collect()
-    }
-
-    fn lease_has_ended(&self) -> bool {
-        self.remembered().is_none_or(|end| end <= clock::now())
+        self.cleaner.publish_again();
+        let path = self.layout.run_dir().display();
+        match restored {
+            Ok(()) => {
+                tracing::error!(%path, "TSK-1510: the run directory was deleted; the guard restored it")
+            }
+            Err(error) => tracing::error!(%path, %error, "TSK-1510: the run directory cannot be restored"),
+        }
+        true
     }
 
     pub(super) fn has_node(&self) -> bool {
@@ -212,6 +181,7 @@ impl Hands {
         lease_end: Option<Timestamp>,
         watchdog: Option<Duration>,
     ) -> io::Result<i32> {
+        self.stop = None;
         let (ours, theirs) = protocol::pair()?;
         let (program, arguments) = self.node_command.split_first().ok_or(io::ErrorKind::InvalidInput)?;
         let mut command = Command::new(program);
@@ -250,152 +220,81 @@ impl Hands {
         self.reap();
     }
 
-    /// Kills what runs, drops the addresses, has agents undo the rest, forgets the records. Whether nothing is left but, where
-    /// `spare` says so, what its record asks to be frozen or to run on at a lease's end.
-    pub(super) fn stop_all(&mut self, with_node: bool, spare: bool, deadline: Timestamp) -> bool {
-        let mut outcomes = Outcomes { all_done: true };
-        let cells = self.confinement.cells();
-        outcomes.take("find what runs", cells.as_ref().map(|_| ()).map_err(|error| error.kind().into()));
-        let mut cells = cells.unwrap_or_default();
-        let spared = if spare { self.spare(&mut cells, deadline) } else { BTreeSet::new() };
-        for cell in &cells {
-            outcomes.take("kill what runs", cell.kill());
-        }
-        outcomes.take("forbid systemd to start more", self.forbid_units());
-        let units = self.units();
-        outcomes
-            .take("find what systemd runs", units.as_ref().map(|_| ()).map_err(|error| error.kind().into()));
-        let units = units.unwrap_or_default();
-        for unit in &units {
-            outcomes.take("kill what systemd runs", unit.kill());
-        }
-        let descendants = with_node && self.confinement.is_marked();
-        if descendants {
-            outcomes.take("kill what lost its mark", self.kill_descendants().map(|_| ()));
-        }
-        outcomes.take("drop the addresses", self.drop_addresses());
-        for cell in &cells {
-            let ended = cell.kill_and_wait(deadline).map_err(io::Error::other);
-            outcomes.take("see the end of what was killed", ended);
-        }
-        let ended = UnitGroup::end_all(&units, deadline).map_err(io::Error::other);
-        outcomes.take("see the end of what systemd ran", ended);
-        if with_node && self.node.is_some() {
-            self.kill_node(deadline);
-            outcomes.all_done &= self.node.is_none();
-        }
-        if descendants {
-            outcomes.all_done &= self.no_descendants(deadline);
-        }
-        // Nobody is left who could set anything up again.
-        if outcomes.all_done {
-            let undone = self.undo(deadline);
-            outcomes.take("undo what agents have set up", undone);
-        }
-        if outcomes.all_done {
-            // Last, because these wait for a file system.
-            for cell in &cells {
-                outcomes.take("remove an empty place", cell.remove());
-            }
-            let forgotten =
-                self.programs.clear_but(|group, name| spared.contains(&(group.clone(), name.clone())));
-            outcomes.take("forget what ran", forgotten);
-            outcomes.take("forget addresses", self.addresses.clear());
-        }
-        outcomes.all_done
-    }
-
-    /// Freezes what its record asks to be frozen, and takes it out of `cells`, with what may run on.
-    /// What does not stand still in time stays among those to be killed.
-    fn spare(&self, cells: &mut Vec<Cell>, deadline: Timestamp) -> BTreeSet<Name> {
-        // Killing needs the other half.
-        let patience = clock::now() + deadline.since(clock::now()) / 2;
-        let mut spared = BTreeSet::new();
-        if self.confinement.is_marked() {
-            return spared;
-        }
-        cells.retain(|cell| {
-            let record = self.programs.read(&cell.group, &cell.resource).ok().flatten();
-            let wish = record.map(|record| record.content.at_lease_end).unwrap_or_default();
-            let stays = cell.part == Part::Main
-                && match wish {
-                    AtLeaseEnd::Stop => false,
-                    AtLeaseEnd::Freeze => cell.freeze(patience).unwrap_or(false),
-                    AtLeaseEnd::RunOn => true,
-                };
-            if stays {
-                spared.insert((cell.group.clone(), cell.resource.clone()));
-            }
-            !stays
+    /// Stops everything but, where `spare` says so, the programs that are to be frozen or to keep running at lease
+    /// expiry. The first call waits for that until `deadline`; later calls for the same stop wait for nothing.
+    pub(super) fn stop_all(&mut self, with_node: bool, spare: bool, deadline: Timestamp) -> Event {
+        let begun = self.stop.take().filter(|stop| (stop.with_node, stop.spare) == (with_node, spare));
+        let wait_until = if begun.is_some() { clock::now() } else { deadline };
+        self.restore_run_directory();
+        let mut stop = begun.unwrap_or_else(|| {
+            // Killing needs the other half.
+            let frozen_by = clock::now() + deadline.since(clock::now()) / 2;
+            let spared = if spare { self.cleaner.spare(frozen_by) } else { BTreeSet::new() };
+            Stop { with_node, spare, spared, has_strays: with_node && self.confinement.is_marked() }
         });
-        spared
-    }
-
-    fn drop_addresses(&self) -> io::Result<()> {
-        let held: Vec<HeldAddress> = self.addresses.all()?.into_iter().map(|record| record.content).collect();
-        if held.is_empty() { Ok(()) } else { address::remove_now(&held).map_err(io::Error::other) }
-    }
-
-    /// Has each agent undo what it has set up. What takes longer than the deadline goes on, and is looked at
-    /// again by the next call; what has failed is tried again then.
-    fn undo(&mut self, deadline: Timestamp) -> io::Result<()> {
-        let mut left = Vec::new();
-        for Record { group, resource, content, .. } in self.set_up.all()? {
-            if content.only_programs {
-                self.set_up.remove(&group, &resource)?;
-                continue;
+        // A node that is still exiting may finish writing a record after the search has passed it.
+        let node_is_gone = |hands: &Self| !with_node || hands.node.is_none();
+        let mut found_all = node_is_gone(self) & self.cleaner.stop_all(&stop.spared, deadline);
+        loop {
+            self.reap_while_stopping(with_node);
+            self.cleaner.step();
+            stop.has_strays = stop.has_strays && !matches!(self.kill_descendants(), Ok(0));
+            if !found_all && node_is_gone(self) && clock::now() < wait_until {
+                found_all = self.cleaner.stop_all(&stop.spared, deadline);
             }
-            let says = format!("the agent of {resource} could not be run");
-            if let Entry::Vacant(place) = self.undoing.entry((group, resource)) {
-                match begin(&content) {
-                    Ok(process) => {
-                        place.insert(Undoing { process, since: clock::now(), done: None });
-                    }
-                    Err(error) => left.push(format!("{says}: {error}")),
-                }
+            let done = found_all && !stop.has_strays && self.cleaner.cleanup().is_done();
+            if done || clock::now() >= wait_until {
+                break;
             }
-        }
-        while self.look_at_undoing() && clock::now() < deadline {
             process::wait_for_an_end(&[], 1);
         }
-        for ((group, resource), one) in std::mem::take(&mut self.undoing) {
-            match one.done {
-                Some(true) => self.set_up.remove(&group, &resource)?,
-                done => {
-                    let what = if done.is_none() { "still stops it" } else { "failed to stop it" };
-                    left.push(format!("the agent of {resource} {what}"));
-                    if done.is_none() || clock::now().since(one.since) < UNDO_AGAIN_AFTER {
-                        self.undoing.insert((group, resource), one);
-                    }
-                }
-            }
+        let nothing_else = self.cleaner.end_units(wait_until) && !stop.has_strays;
+        self.cleaner.forget();
+        self.cleaner.forget_programs(&stop.spared);
+        let (published, cleanup) = (self.cleaner.publish(), self.cleaner.cleanup());
+        if found_all && cleanup.is_done() && nothing_else {
+            return Event::AllStopped;
         }
-        if left.is_empty() { Ok(()) } else { Err(io::Error::other(left.join(", "))) }
+        self.stop = Some(stop);
+        if found_all && !cleanup.is_done() && published {
+            Event::LeftOver { stuck: cleanup.is_stuck(clock::now()) }
+        } else {
+            Event::StillRunning
+        }
     }
 
-    /// Whether any of them has not ended yet. What they stop was left to this process, and looks alive to them
-    /// until it is collected here.
-    fn look_at_undoing(&mut self) -> bool {
-        self.collect();
-        for one in self.undoing.values_mut().filter(|one| one.done.is_none()) {
-            one.done = match waitpid(one.process, Some(WaitPidFlag::WNOHANG)) {
-                Ok(WaitStatus::StillAlive) | Err(Errno::EINTR) => None,
-                Ok(status) => Some(matches!(status, WaitStatus::Exited(_, 0))),
-                Err(_) => Some(false),
-            };
+    /// The end of a node that was not killed is left for the guard's loop to report.
+    fn reap_while_stopping(&mut self, with_node: bool) {
+        if with_node {
+            self.reap();
+        } else {
+            self.collect();
         }
-        self.undoing.values().any(|one| one.done.is_none())
     }
 
-    /// What was being forked or executed at one look is there at the next one.
-    fn no_descendants(&self, deadline: Timestamp) -> bool {
-        loop {
-            match self.kill_descendants() {
-                Ok(0) => return true,
-                Ok(_) if clock::now() < deadline => process::wait_for_an_end(&[], 1),
-                _ => return false,
-            }
-        }
+    /// Whether [`stop_all`](Self::stop_all) has begun and not ended.
+    pub(super) fn is_stopping(&self) -> bool {
+        self.stop.is_some()
+    }
+
+    /// Takes over the leftovers of the previous guard of this boot.
+    pub(super) fn resume_leftovers(&mut self) {
+        self.cleaner.resume();
+    }
+
+    /// Goes on stopping the leftovers, beside a node that may be running other groups.
+    pub(super) fn stop_leftovers(&mut self) {
+        self.cleaner.step();
+        self.cleaner.forget();
+        self.cleaner.publish();
+    }
+
+    pub(super) fn has_leftovers(&self) -> bool {
+        !self.cleaner.cleanup().is_done()
+    }
+
+    pub(super) fn next_cleanup_step(&self, now: Timestamp) -> Option<Timestamp> {
+        self.cleaner.cleanup().next_tick(now)
     }
 
     /// Without control groups: the guard is the reaper of everything its node ever started, so
@@ -406,7 +305,7 @@ impl Hands {
         let mut next = 0;
         while let Some(parent) = found.get(next).copied() {
             next += 1;
-            let undoes = |pid| self.undoing.values().any(|one| one.process.as_raw() == pid);
+            let undoes = |pid| self.cleaner.is_agent(pid);
             for child in processes.iter().filter(|stat| stat.parent == parent && !undoes(stat.id.pid)) {
                 child.id.signal(Signal::KILL);
                 found.push(child.id.pid);
@@ -424,13 +323,10 @@ impl Hands {
                 Ok(WaitStatus::Signaled(pid, signal, _)) if self.is_node(pid) => {
                     self.node_ended = Some(format!("killed by {signal}"));
                 }
+                Ok(WaitStatus::Exited(pid, code)) => self.cleaner.exited(pid, Some(code)),
+                Ok(WaitStatus::Signaled(pid, ..)) => self.cleaner.exited(pid, None),
                 Ok(WaitStatus::StillAlive) | Err(_) => break,
-                Ok(other) => {
-                    let undoing = self.undoing.values_mut().find(|one| other.pid() == Some(one.process));
-                    if let Some(one) = undoing {
-                        one.done = Some(matches!(other, WaitStatus::Exited(_, 0)));
-                    }
-                }
+                Ok(_) => {}
             }
         }
     }
@@ -464,30 +360,11 @@ impl Hands {
     }
 }
 
-/// Begins to undo what an agent has set up.
-fn begin(undo: &Undo) -> io::Result<Pid> {
-    let (program, arguments) = undo.command.split_first().ok_or(io::ErrorKind::InvalidInput)?;
-    let mut command = Command::new(program);
-    command.args(arguments).env_clear().envs(&undo.environment).process_group(0);
-    let child = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
-    i32::try_from(child.id()).map(Pid::from_raw).map_err(io::Error::other)
+fn open_lease_file(layout: &Layout) -> io::Result<File> {
+    OpenOptions::new().read(true).write(true).create(true).truncate(false).open(layout.lease())
 }
 
-/// Goes on after an error, and remembers that there was one.
-struct Outcomes {
-    all_done: bool,
-}
-
-impl Outcomes {
-    fn take(&mut self, what: &str, outcome: io::Result<()>) {
-        if let Err(error) = outcome {
-            tracing::error!(%error, "could not {what}");
-            self.all_done = false;
-        }
-    }
-}
-
-fn read_of_boot<T: for<'de> Deserialize<'de>>(text: &[u8], boot: &BootId) -> Option<T> {
+pub(super) fn read_of_boot<T: for<'de> Deserialize<'de>>(text: &[u8], boot: &BootId) -> Option<T> {
     let file: OfBoot<T> = serde_json::from_slice(text).ok()?;
     (file.boot == *boot).then_some(file.content)
 }

@@ -7,12 +7,16 @@
 //! One thread, one loop: wait for something, turn it into an [`Event`], do what [`Decider`] says.
 //! Nothing is logged between a lease's end and the kill: a log may block.
 
+mod agent_call;
+mod cleaner;
 mod client;
 pub mod decide;
 mod effects;
 mod error;
+mod leftover_file;
 pub mod program;
 pub mod protocol;
+mod record_cache;
 mod watchdog;
 
 use std::{
@@ -44,6 +48,7 @@ pub use self::{
     client::{GuardClient, die_with_parent, ends_units, guarded},
     decide::watchdog_cost,
     error::GuardError,
+    leftover_file::LeftoverFile,
 };
 use self::{
     decide::{Action, Cause, Decider, Event, WatchdogRule},
@@ -128,6 +133,10 @@ struct Guard {
     signals: SignalFd,
     watchdog: Option<Watchdog>,
     last_pet: Timestamp,
+    /// When the run directory is checked next.
+    directory_check: Timestamp,
+    /// When the guard asks for real-time priority again, after the kernel found it spinning.
+    demoted_until: Option<Timestamp>,
     /// Held for as long as the guard lives.
     _lock: File,
 }
@@ -137,6 +146,10 @@ struct Guard {
 const PACKETS_AT_ONCE: usize = 64;
 /// The clocks are compared at least this often.
 const CLOCK_CHECK: Duration = Duration::from_millis(500);
+/// The run directory is checked at most this often.
+const DIRECTORY_CHECK: Duration = Duration::from_millis(250);
+/// How long a guard that was found spinning runs without real-time priority.
+const DEMOTION: Duration = Duration::from_secs(10);
 
 impl Guard {
     fn new(options: GuardOptions) -> Result<Self, GuardError> {
@@ -171,7 +184,7 @@ impl Guard {
             ),
         };
         Ok(Self {
-            decider: Decider::new(options.guard_budget, options.lease),
+            decider: Decider::new(options.guard_budget, options.lease).with_watchdog(watchdog.is_some()),
             options,
             hands,
             clock_watch: ClockWatch::new(),
@@ -179,12 +192,16 @@ impl Guard {
             signals,
             watchdog,
             last_pet: Timestamp::default(),
+            directory_check: Timestamp::default(),
+            demoted_until: None,
             _lock: lock,
         })
     }
 
     fn start(&mut self) {
+        scheduling::limit_real_time();
         let achieved = scheduling::prefer_in_time();
+        let oom_protected = scheduling::protect_from_oom_killer(scheduling::GUARD_OOM_SCORE);
         if let Err(error) = scheduling::session_in_time() {
             tracing::debug!(%error, "the session keeps its share of the processor");
         }
@@ -192,10 +209,12 @@ impl Guard {
             confinement = self.hands.confinement.name(),
             real_time = achieved.real_time,
             locked_memory = achieved.locked_memory,
+            oom_protected,
             watchdog = self.watchdog.is_some(),
             "guard started"
         );
         self.warn_of_watchdog();
+        self.hands.resume_leftovers();
         let started = Event::Started {
             remembered: self.hands.remembered(),
             runs: self.hands.runs(),
@@ -241,6 +260,28 @@ impl Guard {
         }
         self.handle(Event::Tick);
         self.pet();
+        if !self.hands.is_stopping() {
+            self.hands.stop_leftovers();
+        }
+        let now = clock::now();
+        if now >= self.directory_check {
+            self.directory_check = now + DIRECTORY_CHECK;
+            self.hands.watch_run_directory();
+        }
+        self.regain_priority(now);
+    }
+
+    fn regain_priority(&mut self, now: Timestamp) {
+        if scheduling::was_demoted() {
+            self.demoted_until = Some(now + DEMOTION);
+            tracing::error!(
+                "TSK-1511: the guard ran too long without sleeping, and gives up real-time priority for {DEMOTION:?}"
+            );
+        }
+        if self.demoted_until.take_if(|until| now >= *until).is_some() {
+            scheduling::limit_real_time();
+            let _as_at_the_start = scheduling::prefer_in_time();
+        }
     }
 
     fn wait(&self) {
@@ -250,9 +291,8 @@ impl Guard {
             // Often enough that the last petting allowed comes close to the end of what is allowed.
             wake = wake.min(now + (self.options.guard_budget / 4).max(Duration::from_millis(5)));
         }
-        if let Some(tick) = self.decider.next_tick(now) {
-            wake = wake.min(tick);
-        }
+        let ticks = [self.decider.next_tick(now), self.hands.next_cleanup_step(now)];
+        let wake = ticks.into_iter().flatten().fold(wake, Timestamp::min);
         // A timer of the boot clock: poll's own time-out would not count a suspend.
         let at = TimeSpec::from_duration(Duration::from_nanos(wake.0.max(1)));
         let set = self.timer.set(Expiration::OneShot(at), TimerSetTimeFlags::TFD_TIMER_ABSTIME);
@@ -323,7 +363,7 @@ impl Guard {
                 Ok(pid) => tracing::info!(pid, "node started"),
                 Err(error) => {
                     tracing::error!(%error, "TSK-1505: the node could not be started");
-                    return Some(Event::NodeEnded);
+                    return Some(Event::NodeNotStarted);
                 }
             },
             Action::Reset { why } => self.reset(&why),
@@ -336,16 +376,21 @@ impl Guard {
                 }
             }
             Action::StopAll { cause, deadline } => {
-                let began = clock::now();
-                let spare = cause == Cause::LeaseEnded;
-                let done = self.hands.stop_all(with_node, spare, deadline);
-                let took = clock::now().since(began);
-                tracing::warn!(%cause, ?took, done, "stopped what ran");
-                return Some(if done { Event::AllStopped } else { Event::StillRunning });
+                let (began, is_first) = (clock::now(), !self.hands.is_stopping());
+                let outcome = self.hands.stop_all(with_node, cause == Cause::LeaseEnded, deadline);
+                let (took, done) = (clock::now().since(began), outcome == Event::AllStopped);
+                if is_first || done {
+                    tracing::warn!(%cause, ?took, done, "stopped what ran");
+                }
+                return Some(outcome);
             }
             Action::Overdue => tracing::error!(
-                "TSK-1506: something still runs although the budget is used up; \
-                 a watchdog resets this machine now, without one it is not provably stopped"
+                "TSK-1506: not everything has stopped within the guard's budget; {}",
+                if self.watchdog.is_some() {
+                    "the watchdog will reset this machine"
+                } else {
+                    "the guard keeps trying"
+                }
             ),
             Action::Remember(end) => {
                 if let Err(error) = self.hands.remember(end) {
@@ -391,6 +436,11 @@ impl Guard {
     }
 
     fn end(&mut self, after: AfterStop) {
+        if self.hands.has_leftovers() {
+            tracing::error!(
+                "TSK-1506: the guard ends with leftover resources; the next guard retries their stop"
+            );
+        }
         self.hands.leave();
         if let Some(watchdog) = self.watchdog.take()
             && let Err(error) = watchdog.close()

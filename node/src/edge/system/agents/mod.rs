@@ -7,6 +7,7 @@ mod exec;
 mod fit;
 mod floating_ip;
 mod instance;
+mod leftovers;
 mod mirror_disk;
 mod network;
 mod ocf;
@@ -27,6 +28,7 @@ use tasuki_actors::ports::{AgentError, Probe, Reload, ResourceAgent, ResourceOrd
 use tasuki_core::{
     config::{GroupConfig, ResourceKind, TypedConfig},
     ids::{BootId, Epoch, GroupName, ResourceName, TypeName},
+    registry::leftovers::Leftovers,
     time::WallTime,
     types::{NETWORK, OCF, PROMOTED, ROUTE, SCRIPT},
 };
@@ -37,8 +39,9 @@ use tokio::{
 };
 
 use self::{
-    disk::SharedDisks, exec::Programs, floating_ip::Addresses, instance::Instances, network::Networks,
-    ocf::Agents, promoted::Promotions, route::Routes, script::ActionScripts, systemd::Services,
+    disk::SharedDisks, exec::Programs, floating_ip::Addresses, instance::Instances, leftovers::Blocked,
+    network::Networks, ocf::Agents, promoted::Promotions, route::Routes, script::ActionScripts,
+    systemd::Services,
 };
 use super::{mirror_disk::MirrorDisks, ocf::OcfAgents};
 use crate::app::{
@@ -104,6 +107,7 @@ pub struct SystemAgent {
     by_table: BTreeMap<&'static str, Box<dyn Agent>>,
     ocf: OcfAgents,
     instances: Instances,
+    blocked: Blocked,
     /// What was odd about a start or stop, until it is asked for.
     remarks: Mutex<BTreeMap<Name, Vec<String>>>,
 }
@@ -128,6 +132,7 @@ impl SystemAgent {
             disks: MirrorDisks::new(&layout, boot.clone(), Confinement::inherited(&layout)),
             ocf: OcfAgents::new(&layout),
             instances: Instances::new(&layout, programs.launcher()),
+            blocked: Blocked::new(&layout, &boot),
             programs,
             remarks: Mutex::default(),
         }
@@ -148,21 +153,6 @@ impl SystemAgent {
     /// After a change of the configured times.
     pub fn set_two_leases(&self, two_leases: Duration) {
         self.addresses.set_two_leases(two_leases);
-    }
-
-    /// For the start of a node whose guard holds no lease. The guard has ended the programs; a disk that is
-    /// still mounted goes too, before anybody hears that nothing runs here (R37).
-    ///
-    /// # Errors
-    /// When something is still up: then this node must not say that it has started.
-    pub async fn end_what_outlived_a_lease(&self) -> Result<(), AgentError> {
-        for agent in self.by_table.values() {
-            for (group, resource) in agent.running().await? {
-                tracing::warn!(%group, %resource, "it outlived a lease and is ended");
-                agent.clean(&group, &resource).await?;
-            }
-        }
-        Ok(())
     }
 
     fn of(&self, order: &ResourceOrder) -> Result<&dyn Agent, AgentError> {
@@ -233,6 +223,10 @@ impl ResourceAgent for SystemAgent {
             running.extend(agent.running().await?);
         }
         Ok(running)
+    }
+
+    fn leftovers(&self) -> Leftovers {
+        self.blocked.groups()
     }
 
     async fn left_at_lease_end(&self) -> Result<Vec<(GroupName, ResourceName, Epoch)>, AgentError> {

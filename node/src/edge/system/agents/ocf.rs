@@ -7,13 +7,13 @@ use std::{
     borrow::Cow,
     collections::{BTreeMap, BTreeSet},
     path::PathBuf,
-    time::Duration,
 };
 
 use async_trait::async_trait;
 use tasuki_actors::ports::{AgentError, Probe, Reload, ResourceOrder};
 use tasuki_core::{
     config::{AtLeaseEnd, ExecConfig},
+    group::cleanup::{AgentStop, monitor_command},
     ids::{BootId, GroupName, ResourceName},
     types::{Call, OCF, OcfCode},
 };
@@ -29,9 +29,6 @@ use crate::{
     edge::system::ocf::{MOST_SAID, Notes, OcfAgents, ask, complaint, look},
     stand_in::ALONE,
 };
-
-/// How long an agent may take to undo what no configuration speaks of any more.
-const UNDO_WITHIN: Duration = Duration::from_secs(120);
 
 /// The agents that run something on this server.
 #[derive(Debug)]
@@ -233,11 +230,22 @@ impl Agent for Agents {
     async fn clean(&self, group: &GroupName, resource: &ResourceName) -> Result<(), AgentError> {
         let Some(record) = self.set_up.read(group, resource).map_err(record_error)? else { return Ok(()) };
         let Undo { command, environment, only_programs } = record.content;
-        let seen =
-            run_look(look(&command, UNDO_WITHIN, &environment), &self.base, ()).await.map_err(failed)?;
-        if seen.code != 0 && !only_programs {
-            let (what, why) = (command.join(" "), seen.first_line);
-            return Err(AgentError::Failed(format!("TSK-1305: {what}: exit code {}: {why}", seen.code)));
+        let limit = AgentStop::recorded(&environment).timeout;
+        let call =
+            async |command: &[String]| run_look(look(command, limit, &environment), &self.base, ()).await;
+        let failure = match call(&command).await {
+            Ok(seen) if seen.code == 0 => None,
+            Ok(seen) => Some(format!("exit code {}: {}", seen.code, seen.first_line)),
+            Err(error) => Some(error.to_string()),
+        };
+        if let Some(why) = failure.filter(|_| !only_programs) {
+            let state = match monitor_command(&command) {
+                Some(monitor) => call(&monitor).await.ok().map(|seen| OcfCode::of(seen.code)),
+                None => None,
+            };
+            if state != Some(OcfCode::NotRunning) {
+                return Err(AgentError::Failed(format!("TSK-1305: {}: {why}", command.join(" "))));
+            }
         }
         self.forget(group, resource).await
     }

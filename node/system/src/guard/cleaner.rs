@@ -1,0 +1,360 @@
+//! Carries out [`Cleanup`]: finds what this server runs, and kills, removes and stops it.
+//!
+//! While no node runs, [`Cleaner::stop_all`] searches the whole server. Once a node runs again,
+//! [`Cleaner::step`] only continues with the leftovers and touches nothing else.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    fs, io,
+};
+
+use nix::{
+    sys::signal::{Signal, killpg},
+    unistd::Pid,
+};
+use tasuki_core::{
+    config::AtLeaseEnd,
+    group::cleanup::{
+        Action, AgentCall, AgentStop, Cleanup, Event, Name, Part, Work, monitor_command, source_address,
+    },
+    ids::BootId,
+    registry::leftovers::{Leftovers, describe},
+    time::Timestamp,
+    types::OCF,
+};
+
+use super::{LeftoverFile, agent_call};
+use crate::{
+    address::{self, HeldAddress},
+    clock,
+    confinement::{self, Cell, Confinement, HeldUnit, UnitGroup},
+    layout::Layout,
+    records::{ExecRecord, Records, Undo},
+};
+
+#[derive(Debug)]
+pub(super) struct Cleaner {
+    layout: Layout,
+    confinement: Confinement,
+    programs: Records<ExecRecord>,
+    addresses: Records<HeldAddress>,
+    /// These records are the node's to remove: it has to tell systemd first.
+    units: Records<HeldUnit>,
+    agents: Records<Undo>,
+    cleanup: Cleanup,
+    targets: BTreeMap<Name, Target>,
+    /// The agents that are running.
+    calls: BTreeMap<Pid, Name>,
+    /// Actions that the next step performs.
+    due: VecDeque<Action>,
+    /// What is gone and still has its record. Removing that may wait for a file system, so it comes last.
+    gone: Vec<(Name, Part)>,
+    file: LeftoverFile,
+    /// What the file holds; `None` while that is unknown.
+    published: Option<Leftovers>,
+}
+
+/// What was found of one resource.
+#[derive(Debug, Default)]
+struct Target {
+    cells: Vec<Cell>,
+    unit: Option<UnitGroup>,
+    address: Option<HeldAddress>,
+    agent: Option<Undo>,
+}
+
+impl Cleaner {
+    pub(super) fn new(layout: &Layout, confinement: Confinement, boot: &BootId) -> Self {
+        Self {
+            layout: layout.clone(),
+            confinement,
+            programs: Records::new(layout.resource_records(), boot.clone()),
+            addresses: Records::new(layout.address_records(), boot.clone()),
+            units: Records::new(layout.unit_records(), boot.clone()),
+            agents: Records::new(layout.records_of(OCF), boot.clone()),
+            cleanup: Cleanup::default(),
+            targets: BTreeMap::new(),
+            calls: BTreeMap::new(),
+            due: VecDeque::new(),
+            gone: Vec::new(),
+            file: LeftoverFile::of_guard(layout, boot.clone()),
+            published: None,
+        }
+    }
+
+    /// Takes over the leftovers of the previous guard of this boot.
+    pub(super) fn resume(&mut self) {
+        let left = self.file.read().unwrap_or_default();
+        if !left.is_empty() {
+            let is_left = |(group, name): &Name| left.get(group).is_some_and(|left| left.contains_key(name));
+            self.search(is_left, |_| false, clock::now());
+        }
+        self.publish();
+    }
+
+    /// Whether something runs here that needs a lease. When that cannot be found out, the answer is yes.
+    pub(super) fn runs(&self, lease_has_ended: bool) -> bool {
+        let Ok(programs) = self.programs.all() else { return true };
+        let (spared, others): (Vec<_>, Vec<_>) = programs.into_iter().partition(|record| {
+            let cell = || self.confinement.cell(&record.group, &record.resource, confinement::Part::Main);
+            match record.content.at_lease_end {
+                AtLeaseEnd::Stop => false,
+                AtLeaseEnd::Freeze => cell().is_frozen().unwrap_or(false),
+                AtLeaseEnd::RunOn => lease_has_ended,
+            }
+        });
+        let spared: BTreeSet<Name> =
+            spared.into_iter().map(|record| (record.group, record.resource)).collect();
+        let has_members = |unit: &UnitGroup| unit.members().map_or(true, |all| !all.is_empty());
+        !others.is_empty()
+            || self.confinement.running().map_or(true, |all| all.keys().any(|name| !spared.contains(name)))
+            || self.addresses.all().map_or(true, |records| !records.is_empty())
+            || self.agents.all().map_or(true, |records| !records.is_empty())
+            || self
+                .units
+                .all()
+                .map_or(true, |units| units.iter().any(|unit| has_members(&unit.content.group)))
+    }
+
+    /// Freezes the programs that are to be frozen at lease expiry. Returns them, and those that may keep running.
+    /// A program that has not frozen by `deadline` is not spared.
+    pub(super) fn spare(&self, deadline: Timestamp) -> BTreeSet<Name> {
+        if self.confinement.is_marked() {
+            return BTreeSet::new();
+        }
+        let stays = |cell: &Cell| {
+            let record = self.programs.read(&cell.group, &cell.resource).ok().flatten();
+            match record.map(|record| record.content.at_lease_end).unwrap_or_default() {
+                AtLeaseEnd::Stop => false,
+                AtLeaseEnd::Freeze => cell.freeze(deadline).unwrap_or(false),
+                AtLeaseEnd::RunOn => true,
+            }
+        };
+        let cells = self.confinement.cells().unwrap_or_default().into_iter();
+        let spared = cells.filter(|cell| cell.part == confinement::Part::Main && stays(cell));
+        spared.map(|cell| (cell.group, cell.resource)).collect()
+    }
+
+    /// Begins to stop everything but the main processes of `spared`. Returns whether the search was complete.
+    pub(super) fn stop_all(&mut self, spared: &BTreeSet<Name>, deadline: Timestamp) -> bool {
+        let forbidden = match fs::remove_file(self.layout.unit_permit()) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => true,
+            removed => logged("keep systemd from starting units", removed).is_some(),
+        };
+        let is_spared = |cell: &Cell| cell.part == confinement::Part::Main && spared.contains(&name_of(cell));
+        self.search(|_| true, is_spared, deadline) && forbidden
+    }
+
+    fn search(
+        &mut self,
+        wanted: impl Fn(&Name) -> bool,
+        is_spared: impl Fn(&Cell) -> bool,
+        deadline: Timestamp,
+    ) -> bool {
+        let mut work = Vec::new();
+        // A cgroup can be deleted only when it is empty.
+        let cells = self.confinement.cells().or_else(|error| match error.kind() {
+            io::ErrorKind::NotFound => Ok(Vec::new()),
+            _ => Err(error),
+        });
+        let cells = logged("list the cgroups", cells);
+        for cell in cells.iter().flatten().filter(|cell| wanted(&name_of(cell)) && !is_spared(cell)) {
+            let known = &mut self.targets.entry(name_of(cell)).or_default().cells;
+            if !known.iter().any(|known| known.part == cell.part) {
+                // Before any record is read, and before any cell is waited for.
+                let _repeated_and_reported_by_the_next_step = cell.kill();
+                known.push(cell.clone());
+            }
+            work.push((name_of(cell), Work::Processes));
+        }
+        let units = read("read the records of systemd units", &self.units, &wanted);
+        let addresses = read("read the records of addresses", &self.addresses, &wanted);
+        let agents = read("read the records of agents", &self.agents, &wanted);
+        let complete = cells.is_some() && units.is_some() && addresses.is_some() && agents.is_some();
+        for (name, unit) in units.into_iter().flatten() {
+            self.targets.entry(name.clone()).or_default().unit = Some(unit.group);
+            work.push((name, Work::Processes));
+        }
+        for (name, address) in addresses.into_iter().flatten() {
+            self.targets.entry(name.clone()).or_default().address = Some(address);
+            work.push((name, Work::Address));
+        }
+        for (name, undo) in agents.into_iter().flatten() {
+            let target = self.targets.entry(name.clone()).or_default();
+            // The address goes within the budget, and a shell script may need longer than that.
+            if let Some(source) = source_address(&undo.environment).filter(|_| target.agent.is_none()) {
+                logged("keep the routes", address::detach_routes(source).map_err(io::Error::other));
+            }
+            let stop = Work::Agent(AgentStop::recorded(&undo.environment));
+            work.push((name, if undo.only_programs { Work::Processes } else { stop }));
+            target.agent = Some(undo);
+        }
+        self.take(Event::Found { work, deadline });
+        complete
+    }
+
+    /// Does what is due, without waiting for anything.
+    pub(super) fn step(&mut self) {
+        self.take(Event::Tick);
+        while let Some(action) = self.due.pop_front() {
+            match action {
+                Action::Kill(name) => {
+                    let outcome = self.targets.get(&name).map_or(Ok(()), Target::kill);
+                    self.take(Event::Tried(name, Part::Processes, outcome));
+                }
+                Action::RemoveAddress(name) => self.remove_addresses(name),
+                Action::Call(name, call) => self.call(name, call),
+                Action::Abort(name) => {
+                    for (pid, _) in self.calls.iter().filter(|(_, of)| **of == name) {
+                        let _exited_meanwhile = killpg(*pid, Signal::SIGKILL);
+                    }
+                }
+                Action::Forget(name, part) => self.gone.push((name, part)),
+            }
+        }
+    }
+
+    fn take(&mut self, event: Event) {
+        self.due.extend(self.cleanup.on(event, clock::now()));
+    }
+
+    /// Removes this address together with those that are due next: each call lists all interfaces.
+    fn remove_addresses(&mut self, first: Name) {
+        let mut names = vec![first];
+        while let Some(Action::RemoveAddress(next)) = self.due.front() {
+            names.push(next.clone());
+            self.due.pop_front();
+        }
+        let remove = |targets: &BTreeMap<Name, Target>, names: &[Name]| {
+            let held: Vec<_> = names.iter().filter_map(|name| targets.get(name)?.address.clone()).collect();
+            address::remove_now(&held).map_err(|error| error.to_string())
+        };
+        let all = remove(&self.targets, &names);
+        for name in names {
+            let outcome = all.clone().or_else(|_| remove(&self.targets, std::slice::from_ref(&name)));
+            self.take(Event::Tried(name, Part::Address, outcome));
+        }
+    }
+
+    fn call(&mut self, name: Name, call: AgentCall) {
+        let started = self.targets.get(&name).and_then(|target| target.agent.as_ref()).and_then(|undo| {
+            let command = match call {
+                AgentCall::Stop => undo.command.clone(),
+                AgentCall::Monitor => monitor_command(&undo.command)?,
+            };
+            logged("start an agent", agent_call::start(&command, &undo.environment))
+        });
+        match started {
+            Some(pid) => drop(self.calls.insert(pid, name)),
+            None => self.take(Event::Exited(name, None)),
+        }
+    }
+
+    /// A child of the guard has exited, with this code or by a signal.
+    pub(super) fn exited(&mut self, pid: Pid, code: Option<i32>) {
+        if let Some(name) = self.calls.remove(&pid) {
+            self.take(Event::Exited(name, code));
+        }
+    }
+
+    pub(super) fn is_agent(&self, pid: i32) -> bool {
+        self.calls.contains_key(&Pid::from_raw(pid))
+    }
+
+    pub(super) fn cleanup(&self) -> &Cleanup {
+        &self.cleanup
+    }
+
+    /// Kills what systemd still starts in the units' cgroups, such as `ExecStopPost=`. Returns whether they are
+    /// empty.
+    pub(super) fn end_units(&self, deadline: Timestamp) -> bool {
+        let units: Vec<UnitGroup> = self.targets.values().filter_map(|target| target.unit.clone()).collect();
+        UnitGroup::end_all(&units, deadline).is_ok()
+    }
+
+    /// Removes the records of all programs that are neither spared nor left over. No node may be starting any.
+    pub(super) fn forget_programs(&self, spared: &BTreeSet<Name>) {
+        let left = self.cleanup.leftovers();
+        let cleared = self.programs.clear_but(|group, name| {
+            left.get(group).is_some_and(|left| left.contains_key(name))
+                || spared.contains(&(group.clone(), name.clone()))
+        });
+        logged("remove the records of programs", cleared);
+    }
+
+    /// Removes the cgroups and records of what is gone.
+    pub(super) fn forget(&mut self) {
+        for (name, part) in std::mem::take(&mut self.gone) {
+            let Some(target) = self.targets.get_mut(&name) else { continue };
+            let (group, resource) = &name;
+            let removed = match part {
+                Part::Processes => {
+                    let cells = std::mem::take(&mut target.cells);
+                    let mut removed = cells.iter().try_for_each(Cell::remove);
+                    if cells.iter().any(|cell| cell.part == confinement::Part::Main) {
+                        removed = removed.and(self.programs.remove(group, resource));
+                    }
+                    if target.agent.as_ref().is_some_and(|agent| agent.only_programs) {
+                        removed = removed.and(self.agents.remove(group, resource));
+                    }
+                    removed
+                }
+                Part::Address => self.addresses.remove(group, resource),
+                Part::Agent => self.agents.remove(group, resource),
+            };
+            logged("remove a record or a cgroup", removed);
+        }
+        let left = self.cleanup.leftovers();
+        self.targets.retain(|(group, name), _| left.get(group).is_some_and(|left| left.contains_key(name)));
+    }
+
+    /// Writes the leftovers down for the node. Returns whether the file is current.
+    pub(super) fn publish(&mut self) -> bool {
+        let left = self.cleanup.leftovers();
+        if self.published.as_ref() != Some(&left) {
+            if !left.is_empty() {
+                tracing::warn!("not stopped yet: {}", describe(&left));
+            } else if self.published.as_ref().is_some_and(|before| !before.is_empty()) {
+                tracing::info!("all leftover resources have stopped");
+            }
+            self.published = logged("write the list of leftovers", self.file.write(&left)).map(|()| left);
+        }
+        self.published.is_some()
+    }
+
+    /// The file was deleted.
+    pub(super) fn publish_again(&mut self) {
+        self.published = None;
+        self.publish();
+    }
+}
+
+impl Target {
+    fn kill(&self) -> Result<(), String> {
+        let now = clock::now();
+        let cells = self.cells.iter().map(|cell| cell.kill_and_wait(now));
+        let unit = UnitGroup::end_all(self.unit.as_slice(), now);
+        cells.fold(unit, Result::and).map_err(|error| error.to_string())
+    }
+}
+
+fn name_of(cell: &Cell) -> Name {
+    (cell.group.clone(), cell.resource.clone())
+}
+
+fn read<T: serde::Serialize + serde::de::DeserializeOwned>(
+    what: &str,
+    records: &Records<T>,
+    wanted: impl Fn(&Name) -> bool,
+) -> Option<Vec<(Name, T)>> {
+    let all = logged(what, records.all())?.into_iter();
+    Some(
+        all.map(|record| ((record.group, record.resource), record.content))
+            .filter(|(name, _)| wanted(name))
+            .collect(),
+    )
+}
+
+fn logged<T>(what: &str, outcome: io::Result<T>) -> Option<T> {
+    outcome.inspect_err(|error| tracing::error!(%error, "the guard could not {what}")).ok()
+}
