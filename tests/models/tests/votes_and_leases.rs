@@ -23,6 +23,7 @@ const TWO: Bounds = Bounds {
     vain_elections: false,
     moves: false,
     asks: false,
+    quorum_checks: false,
 };
 /// Two servers that part and become two again: longer logs and more terms, less time.
 const RETURN: Bounds = Bounds { log: 6, term: 5, time: 1, changes: true, ..TWO };
@@ -90,6 +91,25 @@ fn a_new_leader_asks_when_others_were_answered() {
     missed("R2a, a quorum", alone, Bounds { cuts: 1, ..asks }, OWNERS);
     let started = Rules { r2a_a_start_counts: false, ..all };
     missed("R2a, a start", started, Bounds { crashes: 1, cuts: 1, ..asks }, OWNERS);
+}
+
+/// R11: leases are also granted from quorum checks, which bypass Raft.
+#[test]
+fn quorum_checks_stand_in_for_rounds_of_raft() {
+    let three = Bounds { quorum_checks: true, asks: true, cuts: 1, ..THREE };
+    holds("three servers, quorum checks and a cut", three);
+    holds("two servers, quorum checks and a claim", Bounds { quorum_checks: true, time: 2, term: 3, ..TWO });
+}
+
+#[test]
+fn without_a_rule_of_quorum_checks_two_servers_own_one_group() {
+    let (all, three) = (Rules::ALL, Bounds { quorum_checks: true, cuts: 1, ..THREE });
+    missed("R11, the voter's term", Rules { r11_acks_own_term: false, ..all }, three, OWNERS);
+    missed("R11, a quorum of acks", Rules { r11_a_quorum_acks: false, ..all }, three, OWNERS);
+    let stale = Rules { r11_an_ack_names_its_check: false, ..all };
+    missed("R11, the ack's own check", stale, Bounds { time: 3, ..three }, OWNERS);
+    let unrecorded = Rules { r2a_an_ack_is_recorded: false, ..all };
+    missed("R2a, recording acks", unrecorded, Bounds { asks: true, ..three }, OWNERS);
 }
 
 #[test]

@@ -16,10 +16,18 @@ pub struct Rules {
     pub r2a_a_quorum_says: bool,
     /// R2a: who has started since counts as one who has answered then.
     pub r2a_a_start_counts: bool,
+    /// R2a: a voter records its ack of a quorum check, as it does an answer to Raft.
+    pub r2a_an_ack_is_recorded: bool,
     /// R4: who is judged is granted nothing any more, in the same step.
     pub r4_judging_withholds: bool,
     /// R4: a grant counts only once what was in the leader's log has been applied.
     pub r4_a_grant_names_the_log: bool,
+    /// R11: a voter acks no quorum check of a term older than its own.
+    pub r11_acks_own_term: bool,
+    /// R11: an ack counts only for the quorum check that it answers.
+    pub r11_an_ack_names_its_check: bool,
+    /// R11: a quorum check counts only when a quorum has acked it.
+    pub r11_a_quorum_acks: bool,
     /// R13: an owner only after the old one has released the group.
     pub r13_released_first: bool,
     /// R14: the record never expires.
@@ -48,8 +56,12 @@ impl Rules {
         r2_an_empty_table_waits: true,
         r2a_a_quorum_says: true,
         r2a_a_start_counts: true,
+        r2a_an_ack_is_recorded: true,
         r4_judging_withholds: true,
         r4_a_grant_names_the_log: true,
+        r11_acks_own_term: true,
+        r11_an_ack_names_its_check: true,
+        r11_a_quorum_acks: true,
         r13_released_first: true,
         r14_never_expires: true,
         r15_narrowed_first: true,
@@ -88,4 +100,7 @@ pub struct Bounds {
     pub moves: bool,
     /// A new leader asks its voters when they have answered another one last (R2a).
     pub asks: bool,
+    /// Leaders confirm themselves by quorum checks instead of Raft's rounds (R11). To keep the states few, they
+    /// grant leases only to themselves then: the group's owner is always a present or former leader.
+    pub quorum_checks: bool,
 }

@@ -141,6 +141,10 @@ pub struct Server {
     pub grant: Option<(Time, u8)>,
     /// On the leader: when the round under way was sent.
     pub round: Time,
+    /// On the leader: when the open quorum check was sent.
+    pub check: Time,
+    /// On the leader: the voters that have acked the open quorum check.
+    pub acks: Set,
     /// On the leader: when the last round was sent that a quorum answered.
     pub confirmed: Time,
     /// On the leader: when each other server's lease has certainly ended.
@@ -271,6 +275,7 @@ impl Server {
         self.known = [0; MOST];
         (self.round, self.confirmed, self.judged) = (NEVER, NEVER, 0);
         (self.until, self.granted) = ([NEVER; MOST], 0);
+        (self.check, self.acks) = (NEVER, 0);
     }
 
     /// It is in a newer term: nothing is answered any more of what is older.

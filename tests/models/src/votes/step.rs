@@ -1,6 +1,7 @@
 //! What can happen, and what comes of it.
 
 mod leases;
+mod quorum_checks;
 
 use stateright::{Model, Property};
 
@@ -41,6 +42,12 @@ pub enum Step {
     Round(Id),
     /// A quorum answers the round under way.
     Answered(Id),
+    /// A leader sends a quorum check, which bypasses Raft. It replaces the open one.
+    Check(Id),
+    /// The open quorum check of a leader reaches a voter, which acks it.
+    Ack(Id, Id),
+    /// A leader counts the acks, however long ago they were sent.
+    Checked(Id),
     /// A leader asks another server, or only itself, when it has answered a leader before it last (R2a).
     Ask(Id, Id),
     /// A server asks, and a leader grants it a lease at once; the answer to another one is under way.
@@ -121,7 +128,10 @@ impl Votes {
                     steps.push(Step::Send(server, other, false));
                 }
             }
-            if world.servers[other].grant.is_none() && world.reach(server, other) {
+            if !self.bounds.quorum_checks
+                && world.servers[other].grant.is_none()
+                && world.reach(server, other)
+            {
                 steps.push(Step::Grant(server, other));
             }
         }
@@ -129,11 +139,15 @@ impl Votes {
         if self.bounds.asks {
             steps.extend((0..self.bounds.servers).map(|other| Step::Ask(server, other)));
         }
-        if it.round == NEVER && it.confirmed < world.clock(server) {
+        if !self.bounds.quorum_checks && it.round == NEVER && it.confirmed < world.clock(server) {
             steps.push(Step::Round(server));
         }
         if it.round > NEVER {
             steps.push(Step::Answered(server));
+        }
+        if self.bounds.quorum_checks {
+            steps.extend([Step::Check(server), Step::Checked(server)]);
+            steps.extend((0..self.bounds.servers).map(|voter| Step::Ack(server, voter)));
         }
         let owner = it.log.owner(it.log.length);
         if owner != server && self.has_committed_in_term(it) && self.room(world, server) {
@@ -192,6 +206,8 @@ impl Model for Votes {
             lease: if id == 0 { LEASE } else { NEVER },
             grant: None,
             round: NEVER,
+            check: NEVER,
+            acks: 0,
             confirmed: if id == 0 { 0 } else { NEVER },
             until: if id == 0 { self.waits_until(0, LEASE) } else { [NEVER; MOST] },
             granted: 0,
@@ -351,6 +367,9 @@ impl Model for Votes {
             }
             Step::Round(leader) => world.servers[leader].round = world.clock(leader),
             Step::Answered(leader) => self.answered(&mut world, leader)?,
+            Step::Check(leader) => self.check(&mut world, leader)?,
+            Step::Ack(leader, voter) => self.ack(&mut world, leader, voter)?,
+            Step::Checked(leader) => self.checked(&mut world, leader)?,
             Step::Ask(leader, other) => self.ask(&mut world, leader, other)?,
             Step::Grant(leader, to) => self.grant(&mut world, leader, to)?,
             Step::Granted(server) => {
