@@ -1,15 +1,16 @@
-//! What 0.1.0 left on disk (`tests/released`) opens whole: who belongs, what runs, all history, the data on the
-//! mirrored disk; and programs that read `--json` find what they found then.
+//! The data that earlier versions left on disk (`tests/released`) opens without loss: members, groups, history and
+//! the files on the mirrored disk. Programs that read `--json` find the fields that they found then.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
-    path::{Path, PathBuf},
+    path::Path,
     process::{Child, Command, Output, Stdio},
+    sync::{Mutex, MutexGuard, PoisonError},
     time::{Duration, SystemTime},
 };
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use tasuki_tests::{
     hosts::{await_true, mirrored::Mirrored, program},
     network::machine::Machine,
@@ -21,20 +22,39 @@ use tempfile::TempDir;
 /// Where its configuration has it.
 const PLACE: &str = "/tmp/tasuki-released";
 const SERVERS: [&str; 3] = ["kiki", "lala", "mimi"];
-/// When the certificate of the viewer in it ends, in seconds since 1970.
+/// When the viewer's certificate in the 0.1.0 archive expires, in seconds since 1970.
 const CERTIFICATE_ENDS: u64 = 1_828_828_800;
+/// Shortly before the servers of the level-10 archive renew their certificates, in the last third of their year.
+const LEVEL_10_SERVERS_RENEW: u64 = 1_819_000_000;
+/// The same for its clients' certificates, which last 3,000 days.
+const LEVEL_10_CLIENTS_RENEW: u64 = 1_970_000_000;
+
+/// One archive at a time: removing [`PLACE`] would detach the other test's mount on it.
+static PLACE_IN_USE: Mutex<()> = Mutex::new(());
+
+fn before(seconds_since_1970: u64) -> bool {
+    SystemTime::now() < SystemTime::UNIX_EPOCH + Duration::from_secs(seconds_since_1970)
+}
 
 /// The cluster, on a machine of its own: its addresses are those of the loopback interface.
 struct Opened {
     machine: Machine,
     guards: Vec<Child>,
     folder: TempDir,
+    _place: MutexGuard<'static, ()>,
 }
 
 impl Opened {
-    fn new() -> Self {
+    /// Starts the servers of an archive and waits for their groups. `None` if the test has to be skipped.
+    fn start(release: &str) -> Option<Self> {
+        let unpacks = Command::new("zstd").arg("--version").output().is_ok();
+        if let Some(why) = Mirrored::impossible().or((!unpacks).then(|| "zstd is not installed".to_owned())) {
+            println!("skipped, because {why}");
+            return None;
+        }
+        let place = PLACE_IN_USE.lock().unwrap_or_else(PoisonError::into_inner);
         let folder = tempfile::tempdir().unwrap();
-        let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("released/0.1.0/data.tar.zst");
+        let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("released/{release}/data.tar.zst"));
         let mut unpack = Command::new("tar");
         unpack.arg("--directory").arg(folder.path()).args(["--strip-components=1", "--zstd", "--extract"]);
         succeeded(&unpack.arg("--file").arg(archive).output().unwrap()).unwrap();
@@ -43,7 +63,7 @@ impl Opened {
         let machine = Machine::switch_on(None).unwrap();
         let mount = machine.command("mount").arg("--bind").arg(folder.path()).arg(PLACE).output();
         succeeded(&mount.unwrap()).unwrap();
-        let mut opened = Self { machine, guards: Vec::new(), folder };
+        let mut opened = Self { machine, guards: Vec::new(), folder, _place: place };
         for server in SERVERS {
             let log = fs::File::create(opened.folder.path().join(format!("{server}.log"))).unwrap();
             let mut guard = opened.command(server);
@@ -51,7 +71,8 @@ impl Opened {
             guard.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
             opened.guards.push(guard.spawn().unwrap());
         }
-        opened
+        opened.await_whole();
+        Some(opened)
     }
 
     /// What stands in the archive beside the data.
@@ -75,6 +96,36 @@ impl Opened {
 
     fn json(&self, words: &[&str]) -> Value {
         serde_json::from_str(&self.said(&[&["--json"], words].concat())).unwrap()
+    }
+
+    fn kept_json(&self, name: &str) -> Value {
+        serde_json::from_str(&self.kept(name)).unwrap()
+    }
+
+    /// Asks over TLS with a client certificate from the archive.
+    fn status_as(&self, identity: &str) -> Output {
+        self.ask(&[
+            "--address",
+            "127.88.1.1",
+            "--identity",
+            &format!("{PLACE}/{identity}"),
+            "cluster",
+            "status",
+        ])
+    }
+
+    /// Both copies of the mirrored disk are good, and it holds so many files with their recorded checksums.
+    fn assert_files(&self, count: usize) {
+        await_true("good copies", || {
+            let volumes = self.json(&["mirror", "status"]);
+            let copies = volumes[0]["copies"].as_array().cloned().unwrap_or_default();
+            Ok(copies.len() == 2 && copies.iter().all(|copy| copy["here"]["disk"] == "up_to_date"))
+        })
+        .unwrap();
+        let mut check = self.machine.command("sh");
+        check.args(["-c", "cd \"$1/mnt\" && sha256sum --check --strict \"$1/sums.txt\"", "sh", PLACE]);
+        let checked = succeeded(&check.output().unwrap()).unwrap();
+        assert_eq!(checked.matches(": OK").count(), count, "{checked}");
     }
 
     fn await_whole(&self) {
@@ -174,12 +225,7 @@ fn missed(cluster: &Opened) -> (usize, Vec<String>) {
 #[test]
 fn what_0_1_0_left_opens_whole() {
     let _turn = turn::beside();
-    let unpacks = Command::new("zstd").arg("--version").output().is_ok();
-    if let Some(why) = Mirrored::impossible().or((!unpacks).then(|| "zstd is not installed".to_owned())) {
-        return println!("skipped, because {why}");
-    }
-    let cluster = Opened::new();
-    cluster.await_whole();
+    let Some(cluster) = Opened::start("0.1.0") else { return };
 
     // All changes with their authors and reasons, in their order.
     let history = lines(&cluster.kept("history.txt"));
@@ -197,18 +243,7 @@ fn what_0_1_0_left_opens_whole() {
     let difference = cluster.said(&["config", "diff", &(first - 1).to_string()]);
     assert!(difference.contains("interval"), "{difference}");
 
-    // Both copies of the disk are good, and so is what was written on it.
-    await_true("good copies", || {
-        let volumes = cluster.json(&["mirror", "status"]);
-        let copies = volumes[0]["copies"].as_array().cloned().unwrap_or_default();
-        Ok(copies.len() == 2 && copies.iter().all(|copy| copy["here"]["disk"] == "up_to_date"))
-    })
-    .unwrap();
-    let sums = PathBuf::from(PLACE).join("sums.txt");
-    let mut check = cluster.machine.command("sh");
-    check.args(["-c", "cd \"$1/mnt\" && sha256sum --check --strict \"$2\"", "sh", PLACE]).arg(sums);
-    let checked = succeeded(&check.output().unwrap()).unwrap();
-    assert_eq!(checked.matches(": OK").count(), 3, "{checked}");
+    cluster.assert_files(3);
 
     // Each server's own store, the signed profile, the voting file, the journal of decisions, a saved state.
     assert!(cluster.said(&["registry", "local", "check"]).contains("is whole"));
@@ -220,9 +255,8 @@ fn what_0_1_0_left_opens_whole() {
     let state = format!("{PLACE}/state.json");
     cluster.said(&["plan", "--state", &state, "--server-down", "kiki"]);
 
-    if SystemTime::now() < SystemTime::UNIX_EPOCH + Duration::from_secs(CERTIFICATE_ENDS) {
-        let identity = format!("{PLACE}/mei");
-        cluster.said(&["--address", "127.88.1.1", "--identity", &identity, "cluster", "status"]);
+    if before(CERTIFICATE_ENDS) {
+        succeeded(&cluster.status_as("mei")).unwrap();
     }
 
     let (seen, missed) = missed(&cluster);
@@ -230,4 +264,73 @@ fn what_0_1_0_left_opens_whole() {
     assert!(seen > 500, "only {seen} of what is promised could be seen");
 
     cluster.said(&["group", "move", "web", "--to", "mimi"]);
+}
+
+/// Whether every field and every list item of `old` is still in `new`.
+fn contained(old: &Value, new: &Value) -> bool {
+    match (old, new) {
+        (Value::Object(old), Value::Object(new)) => {
+            old.iter().all(|(key, old)| new.get(key).is_some_and(|new| contained(old, new)))
+        }
+        (Value::Array(old), Value::Array(new)) => {
+            old.iter().all(|old| new.iter().any(|new| contained(old, new)))
+        }
+        _ => old == new,
+    }
+}
+
+#[test]
+fn json_may_grow_but_not_lose_or_change_anything() {
+    let old = json!([{"id": 1, "tags": ["a"]}]);
+    assert!(contained(&old, &json!([{"id": 2}, {"id": 1, "tags": ["b", "a"], "more": null}])));
+    for new in
+        [json!([]), json!([{"id": 1}]), json!([{"id": 2, "tags": ["a"]}]), json!([{"id": 1, "tags": []}])]
+    {
+        assert!(!contained(&old, &new), "{new}");
+    }
+}
+
+#[test]
+fn data_of_registry_level_10_opens_without_loss() {
+    let _turn = turn::beside();
+    let Some(cluster) = Opened::start("level-10") else { return };
+    let status = cluster.json(&["cluster", "status"]);
+    let groups = status["groups"].as_array().unwrap().iter().map(|group| group["name"].as_str().unwrap());
+    let expected = ["batch", "dummy#1", "ledger", "queue#1", "queue#2", "report#1", "web"];
+    assert_eq!(groups.collect::<BTreeSet<_>>(), expected.into());
+    assert!(contained(&json!([{"name": "batch", "state": "offline"}]), &status["groups"]), "{status:#}");
+    cluster.assert_files(2);
+
+    let mut certificates = cluster.kept_json("certificates.json");
+    certificates["certificates"].as_array_mut().unwrap().retain(|certificate| {
+        before(if certificate["role"] == "server" { LEVEL_10_SERVERS_RENEW } else { LEVEL_10_CLIENTS_RENEW })
+    });
+    for (old, command) in [
+        (cluster.kept_json("history.json"), &["history", "-n", "4000"][..]),
+        (cluster.kept_json("alerts.json"), &["alert", "list"]),
+        (certificates, &["cluster", "certificate", "list"]),
+    ] {
+        let new = cluster.json(command);
+        assert!(contained(&old, &new), "{command:?} has lost or changed something:\n{old}\nnow:\n{new}");
+    }
+    assert_eq!(cluster.said(&["config", "show"]).trim_end(), cluster.kept("shown.toml").trim_end());
+
+    let servers = cluster.json(&["server", "list"]);
+    let on_standby = servers.as_array().unwrap().iter().filter(|server| server["standby"] == true);
+    assert_eq!(on_standby.map(|server| &server["name"]).collect::<Vec<_>>(), ["mimi"], "{servers:#}");
+    let monitor = cluster.said(&["monitor", "status", "port"]);
+    assert!(monitor.to_lowercase().contains("suspended"), "{monitor}");
+
+    let old_token: u64 = cluster.kept("token.txt").trim().split_once('=').unwrap().1.parse().unwrap();
+    let token = cluster.said(&["lock", "nightly", "--", "sh", "-c", "echo $TASUKI_LOCK_TOKEN"]);
+    assert!(token.trim().parse::<u64>().unwrap() > old_token, "{token}");
+
+    if before(LEVEL_10_CLIENTS_RENEW) {
+        succeeded(&cluster.status_as("mei")).unwrap();
+    }
+    assert!(!cluster.status_as("gone").status.success(), "a revoked certificate was accepted");
+
+    cluster.said(&["plan", "--state", &format!("{PLACE}/state.json"), "--server-down", "kiki"]);
+    cluster.said(&["registry", "restore", &format!("{PLACE}/registry.backup"), "--yes"]);
+    cluster.said(&["group", "move", "web"]);
 }
