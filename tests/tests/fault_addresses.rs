@@ -23,7 +23,7 @@ fn possible() -> bool {
 }
 
 fn default() -> Make {
-    Make::with_detect(std::time::Duration::from_secs(1)).unwrap()
+    Make::with_detect(std::time::Duration::from_secs(2)).unwrap()
 }
 
 fn has(cluster: &Cluster, server: usize, address: IpAddr) -> bool {
