@@ -3,7 +3,10 @@
 use std::path::{Path, PathBuf};
 
 use serde::Serialize;
-use tasuki_core::ids::{GroupName, ServerName};
+use tasuki_core::{
+    ids::{GroupName, ServerName},
+    registry::anew::floor,
+};
 
 use super::{
     Context,
@@ -16,6 +19,7 @@ use crate::{
         AppError,
         error::Exit,
         registry::{ItemView, dump as items_of},
+        wall_now,
     },
     backups::{Backup, BackupError, Kept, Kind, Origin, keep, kept, write_to},
     identity::Identity,
@@ -125,9 +129,18 @@ pub(super) async fn restore(
         file: file.to_owned(),
         why: "there is no configuration in it".to_owned(),
     })?;
-    let (name, wishes) = (file.display().to_string(), backup.state.wishes());
+    let (name, mut wishes) = (file.display().to_string(), backup.state.wishes());
     // Thousands of groups take longer than any question.
     let client = context.connect().await?.patient().await?;
+    // R35: this cluster does not know how far the backup's own went on, nor whether it was restored before.
+    if client.cluster_status().await?.lineage.as_ref() != Some(&backup.origin.lineage) {
+        match floor::checked(wall_now(), wishes.epoch, backup.origin.at) {
+            Ok(floor) => wishes.epoch = floor,
+            Err(fault) => {
+                context.out.say(&format!("warning: fencing tokens could repeat (TSK-1215): {fault}"))
+            }
+        }
+    }
     let restore =
         |confirmed| client.registry_restore(text.clone(), name.clone(), Some(wishes.clone()), confirmed);
     let planned = restore(false).await?;

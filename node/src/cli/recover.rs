@@ -2,11 +2,14 @@
 
 use std::{collections::BTreeSet, fs::DirBuilder, os::unix::fs::DirBuilderExt as _, path::PathBuf};
 
-use clap::Args;
+use clap::{Args, value_parser};
 use serde::Serialize;
 use tasuki_core::{
-    ids::{ServerName, VolumeName},
-    registry::{Author, anew::Standing},
+    ids::{Epoch, ServerName, VolumeName},
+    registry::{
+        Author,
+        anew::{Standing, floor},
+    },
 };
 
 use super::{
@@ -34,6 +37,9 @@ pub struct RecoverArgs {
     /// Go on with the copy of this mirrored disk here, whatever it lacks
     #[arg(long, value_name = "DISK", value_delimiter = ',')]
     accept_loss: Vec<String>,
+    /// Continue epochs and fencing tokens above this number; needed only if this or an earlier clock was wrong
+    #[arg(long, value_name = "NUMBER", value_parser = value_parser!(u64).range(..=floor::HIGHEST.0))]
+    epochs_above: Option<u64>,
     #[command(flatten)]
     source: Source,
 }
@@ -77,10 +83,13 @@ pub(super) async fn perform(context: &Context, arguments: RecoverArgs) -> Result
         return done(context, None, &finish(data, &order)?);
     }
     let by_word: BTreeSet<VolumeName> = arguments.accept_loss.iter().map(|name| name.trim().into()).collect();
-    let found = match backup {
+    let mut found = match backup {
         Some(backup) => look_into(data, backup, server.map(ServerName::new)).await?,
         None => look(data).await?,
     };
+    if let Some(bound) = arguments.epochs_above {
+        found = found.epochs_above(Epoch(bound));
+    }
     let plan = found.plan(&by_word)?;
     if arguments.dry_run {
         return context.out.show(&plan, |plan| text(plan, context.out.color));

@@ -2,7 +2,10 @@
 
 use std::path::PathBuf;
 
-use tasuki_core::ids::{ServerName, VolumeName};
+use tasuki_core::{
+    ids::{ServerName, VolumeName},
+    registry::anew::floor::ClockFault,
+};
 
 use crate::app::{AppError, error::Exit};
 
@@ -35,6 +38,9 @@ pub enum RecoverError {
     /// A recovery has begun, and not ended.
     #[error("{} holds a recovery that was interrupted", .0.display())]
     Unfinished(PathBuf),
+    /// Epochs and fencing tokens continue from the clock, which is evidently wrong.
+    #[error("fencing tokens could repeat: {0}")]
+    Clock(ClockFault),
 }
 
 /// Names as one types them.
@@ -53,6 +59,7 @@ impl RecoverError {
             Self::Disk { .. } => "TSK-1211",
             Self::Unfinished(_) => "TSK-1212",
             Self::Alone(_) => "TSK-1213",
+            Self::Clock(_) => "TSK-1215",
         }
     }
 
@@ -80,6 +87,11 @@ impl RecoverError {
             ),
             Self::Unfinished(_) => "repeat `tasuki cluster recover`: it goes on where it was".into(),
             Self::Alone(_) => "start it: `systemctl enable --now tasuki`".into(),
+            Self::Clock(_) => {
+                "set the clock; if it is right, pass --epochs-above with a number above every fencing \
+                               token and epoch that was ever issued"
+                    .into()
+            }
         }
     }
 }

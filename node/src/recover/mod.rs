@@ -25,11 +25,12 @@ use std::{
 use rustix::fs::{FlockOperation, flock};
 use tasuki_core::{
     config::profile::Profile,
-    ids::{Incarnation, Lineage, ServerName, VolumeName},
+    ids::{Epoch, Incarnation, Lineage, ServerName, VolumeName},
     registry::{
         Author,
-        anew::{Anew, Left, Standing, Survivor, begin_anew},
+        anew::{Anew, Left, Standing, Survivor, begin_anew, floor},
     },
+    time::WallTime,
 };
 use tasuki_storage::{
     OpenOptions as StoreOptions, StoreError,
@@ -80,6 +81,8 @@ pub struct Found {
     places: BTreeMap<VolumeName, PathBuf>,
     disks: BTreeMap<VolumeName, Left>,
     answers: Vec<String>,
+    /// The operator has named an upper bound of all epochs, so the clock need not be right.
+    has_bound: bool,
 }
 
 /// Reads what a server has left of its cluster, and asks whether any other server of it answers.
@@ -114,14 +117,32 @@ impl Found {
         let places = disks::places(&registry.state, me);
         let disks = places.iter().map(|(volume, at)| (volume.clone(), disks::look(volume, at, &from, me)));
         let disks = disks.collect();
-        Self { data: data.to_owned(), identity, from, by_backup: false, registry, places, disks, answers }
+        let (data, by_backup, has_bound) = (data.to_owned(), false, false);
+        Self { data, identity, from, by_backup, registry, places, disks, answers, has_bound }
+    }
+
+    /// Continues above `bound`, which the operator knows to exceed every epoch and fencing token ever issued.
+    #[must_use]
+    pub fn epochs_above(mut self, bound: Epoch) -> Self {
+        let retired = &mut self.registry.state.retired_epoch;
+        *retired = bound.max(*retired);
+        Self { has_bound: true, ..self }
+    }
+
+    fn check_clock(&self, now: WallTime) -> Result<(), RecoverError> {
+        if !self.has_bound {
+            let highest = self.registry.state.last_epoch(&self.disks);
+            floor::checked(now, highest, self.registry.last).map_err(RecoverError::Clock)?;
+        }
+        Ok(())
     }
 
     /// What would follow, with the disks that go on by an operator's word.
     ///
     /// # Errors
-    /// When there is no such disk.
+    /// When there is no such disk, or the clock is evidently wrong.
     pub fn plan(&self, by_word: &BTreeSet<VolumeName>) -> Result<Plan, AppError> {
+        self.check_clock(wall_now())?;
         let standings = self.registry.state.standings(self.identity.server(), &self.disks);
         if let Some(unknown) = by_word.iter().find(|volume| !standings.contains_key(*volume)) {
             let known: Vec<&str> = standings.keys().map(VolumeName::as_str).collect();
@@ -147,12 +168,14 @@ impl Found {
     ) -> Result<Order, AppError> {
         let (me, old) = (self.identity.server().clone(), &self.registry.state);
         self.may_go_on(off, &by_word)?;
+        let at = wall_now();
+        self.check_clock(at)?;
         let lineage = self.identity.next_lineage()?;
         let survivor = Survivor {
             server: me.clone(),
             lineage: lineage.clone(),
             author,
-            at: wall_now(),
+            at,
             disks: self.disks.clone(),
             by_word,
         };

@@ -342,3 +342,21 @@ async fn a_server_whose_registry_is_damaged_goes_on_with_a_backup_of_its_own_his
     assert_eq!(old.ca_fingerprint(), new.ca_fingerprint(), "a lost server hears why it is refused");
     assert_ne!((old.lineage(), old.raft_id()), (new.lineage(), new.raft_id()));
 }
+
+#[tokio::test]
+async fn r35_a_backup_from_the_future_needs_the_operators_bound() {
+    let mut backup = backup_of(left("kiki").path());
+    let ahead = floor::at(WallTime::of_date(2199, 1, 1)).unwrap();
+    backup.state.retired_epoch = ahead;
+    let new = tempfile::tempdir().unwrap();
+    let look = || look_into(new.path(), backup.clone(), Some("kiki".into()));
+    let by_word = || BTreeSet::from(["disk".into()]);
+    assert_eq!(look().await.unwrap().plan(&by_word()).unwrap_err().code(), "TSK-1215");
+    let refused = look().await.unwrap().prepare(&lost(), by_word(), author()).unwrap_err();
+    assert!(refused.to_string().contains("in use at 2199-01-01"), "{refused}");
+
+    let bound = Epoch(ahead.0 + 5_000_000);
+    let order = look().await.unwrap().epochs_above(bound).prepare(&lost(), by_word(), author()).unwrap();
+    finish(new.path(), &order).unwrap();
+    assert!(begun(new.path()).1.retired_epoch > bound);
+}

@@ -2,7 +2,9 @@
 //! back: `tasuki cluster recover`.
 //!
 //! Wishes go on. Facts about other servers do not, and no epoch comes again (R24, R35): nobody knows how far the
-//! others went on after this server had heard of them last.
+//! others went on after this server had heard of them last, or whether the same copy was recovered before ([`floor`]).
+
+pub mod floor;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -141,7 +143,8 @@ impl State {
     }
 
     /// The highest epoch that was seen here, on disks too.
-    fn last_epoch(&self, disks: &BTreeMap<VolumeName, Left>) -> Epoch {
+    #[must_use]
+    pub fn last_epoch(&self, disks: &BTreeMap<VolumeName, Left>) -> Epoch {
         let disks = disks.values().filter_map(|left| match left {
             Left::Copy(copy) => Some(copy.epoch),
             Left::Unusable(_) => None,
@@ -182,7 +185,8 @@ pub fn begin_anew(old: &State, survivor: &Survivor) -> Result<Anew, Refusal> {
         versions: old.versions.clone(),
         history: old.history.clone(),
         last_raft_id: old.last_raft_id,
-        retired_epoch: Epoch(old.last_epoch(&survivor.disks).0 + LEAP),
+        retired_epoch: Epoch(old.last_epoch(&survivor.disks).0 + LEAP)
+            .max(floor::at(survivor.at).unwrap_or_default()),
         ..State::default()
     };
     let text = old.versions.back().and_then(|version| version.text.clone());

@@ -60,11 +60,15 @@ fn play(good: &[&str]) -> Play {
 }
 
 fn anew(old: &State, left: Left, by_word: bool) -> Anew {
+    anew_at(old, left, by_word, WallTime(500))
+}
+
+fn anew_at(old: &State, left: Left, by_word: bool, at: WallTime) -> Anew {
     let survivor = Survivor {
         server: "lala".into(),
         lineage: Lineage::new("history-2"),
         author: Author::Operator("mei".into()),
-        at: WallTime(500),
+        at,
         disks: BTreeMap::from([(data(), left)]),
         by_word: by_word.then(data).into_iter().collect(),
     };
@@ -108,6 +112,28 @@ fn r24_no_epoch_comes_again_and_the_old_lineage_is_refused() {
     // Again and again: always above.
     let later = anew(&state, copy(5, DiskState::Consistent), false).state;
     assert!(later.retired_epoch > state.retired_epoch);
+}
+
+#[test]
+fn r35_a_later_recovery_is_above_an_earlier_one_whichever_copy_each_begins_with() {
+    let recover = |old: &State, second: u64| {
+        let at = WallTime(WallTime::of_date(2027, 3, 1).0 + second * 1000);
+        anew_at(old, copy(4, DiskState::Consistent), true, at).state
+    };
+    let lowest = |state: &State| {
+        let groups = state.groups.values().map(|group| group.ownership.value.epoch);
+        groups.fold(state.volumes[&data()].value.epoch.min(state.retired_epoch), Epoch::min)
+    };
+    let backup = play(&["kiki", "lala"]).state;
+    let mut last = recover(&backup, 0);
+    for second in 1..6 {
+        // Far more than a cluster issues in a second.
+        last.claims.token = Epoch(last.highest_epoch().0 + 500_000);
+        let next = recover(if second == 3 { &last } else { &backup }, second * 2);
+        assert!(lowest(&next) > last.highest_epoch(), "{second}: {}", lowest(&next));
+        last = next;
+    }
+    assert!(last.highest_epoch().0 < 1 << 53);
 }
 
 #[test]
