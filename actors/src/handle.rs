@@ -1,6 +1,6 @@
 //! What the rest of the node sees of the actor tree: named methods, no mailboxes.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use tasuki_core::{
@@ -16,7 +16,7 @@ use tasuki_core::{
 };
 use tokio::sync::{broadcast, watch};
 
-pub use crate::ohas::crs::claims::{Claimed, Stay};
+pub use crate::ohas::crs::claims::{Claimed, ConfineError, JobProcess, Jobs, Stay};
 pub use crate::said::{Accepted, Event, NodeStatus, RaftStatus, RegistryError, TieBreakSeen};
 use crate::{
     context::Context,
@@ -130,6 +130,32 @@ impl NodeHandle {
         near: bool,
     ) -> Result<Stay, RegistryError> {
         self.parts().crs.claims.enter(self.context(), by, place, says, near).await
+    }
+
+    /// Gives the node the jobs of its machine. Only the first call counts.
+    pub fn set_jobs(&self, jobs: Arc<dyn Jobs>) {
+        self.parts().crs.claims.jobs.get_or_init(|| jobs);
+    }
+
+    /// Ties a job to a held lock. Returns whether the guard kills it at lease expiry.
+    ///
+    /// # Errors
+    /// When the job must not start.
+    pub async fn confine(
+        &self,
+        by: Author,
+        id: ClaimId,
+        process: Option<JobProcess>,
+    ) -> Result<bool, ConfineError> {
+        self.parts().crs.claims.confine(self.context(), by, id, process).await
+    }
+
+    /// For how long from now on a lock is held.
+    ///
+    /// # Errors
+    /// Refused unless the claim holds its lock.
+    pub fn renew(&self, id: ClaimId) -> Result<Duration, RegistryError> {
+        self.parts().crs.claims.renew(self.context(), id)
     }
 
     /// A program gives its place back. When this answers, it is free.

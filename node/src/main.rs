@@ -19,6 +19,7 @@ use tasuki_looks::HELPER_COMMAND;
 use tasuki_system::{
     exec::{TRAMPOLINE_COMMAND, trampoline},
     held::{HELD_COMMAND, become_held},
+    job::{SUPERVISOR_COMMAND, supervise},
     log,
 };
 use tracing_appender::non_blocking::{NonBlockingBuilder, WorkerGuard};
@@ -33,6 +34,7 @@ fn main() -> ExitCode {
     match arguments.nth(1).as_deref().and_then(OsStr::to_str) {
         Some(TRAMPOLINE_COMMAND) => trampoline(arguments),
         Some(HELD_COMMAND) => return become_held(arguments),
+        Some(SUPERVISOR_COMMAND) => return supervise(arguments),
         Some(HELPER_COMMAND) => return tasuki_looks::play(arguments),
         _ => {}
     }

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use futures::{Stream, StreamExt as _, stream::try_unfold};
 use serde::{Deserialize, Serialize};
-use tasuki_actors::handle::{Accepted, Claimed, Stay};
+use tasuki_actors::handle::{Accepted, Claimed, ConfineError, JobProcess, Stay};
 use tasuki_core::{
     ids::{Epoch, ServerName},
     registry::{
@@ -84,7 +84,7 @@ impl App {
         Ok(told.map(|told| {
             let (id, Claimed { word, all }) = told?;
             let (token, for_ms) = yours(word);
-            Ok(LockState { claim: spelled(id), token, for_ms, programs: programs(&all) })
+            Ok(LockState { claim: id.to_string(), token, for_ms, programs: programs(&all) })
         }))
     }
 
@@ -101,7 +101,7 @@ impl App {
         let told = self.claimed(by, near, Place::Crew(name), says, None)?;
         Ok(told.map(|told| {
             let (id, Claimed { word, all }) = told?;
-            Ok(CrewState { claim: spelled(id), for_ms: yours(word).1, programs: programs(&all) })
+            Ok(CrewState { claim: id.to_string(), for_ms: yours(word).1, programs: programs(&all) })
         }))
     }
 
@@ -143,6 +143,33 @@ impl App {
         }))
     }
 
+    /// For how many milliseconds from now on a lock is held.
+    ///
+    /// # Errors
+    /// Not allowed, or it is not held.
+    pub fn lock_renew(&self, by: &Caller, claim: &str) -> Result<u64, AppError> {
+        let (_, id) = self.own_claim(by, claim)?;
+        Ok(millis(self.node.renew(id)?))
+    }
+
+    /// Ties a job to a held lock; returns whether the guard kills it at lease expiry. `process` is `None` for a caller
+    /// on another machine.
+    ///
+    /// # Errors
+    /// Not allowed, no quorum, the lock is not held, or the process is not the caller's child.
+    pub async fn lock_confine(
+        &self,
+        by: &Caller,
+        claim: &str,
+        process: Option<JobProcess>,
+    ) -> Result<bool, AppError> {
+        let (author, id) = self.own_claim(by, claim)?;
+        self.node.confine(author, id, process).await.map_err(|error| match error {
+            ConfineError::Registry(error) => error.into(),
+            ConfineError::Process(why) => AppError::Failed(format!("the job cannot be confined: {why}")),
+        })
+    }
+
     /// Gives a lock back, or a place in its queue.
     ///
     /// # Errors
@@ -160,6 +187,12 @@ impl App {
     }
 
     async fn give_back(&self, by: &Caller, claim: &str) -> Result<Accepted, AppError> {
+        let (author, id) = self.own_claim(by, claim)?;
+        Ok(self.node.give_back(author, id).await?)
+    }
+
+    /// Refuses a claim of another caller.
+    fn own_claim(&self, by: &Caller, claim: &str) -> Result<(Author, ClaimId), AppError> {
         by.must_be(Role::Operator)?;
         let id = u64::from_str_radix(claim, 16).map(ClaimId);
         let id = id.map_err(|_| AppError::Invalid(format!("{claim:?} is no claim of a lock or a crew")))?;
@@ -168,7 +201,7 @@ impl App {
         if self.applied().claims.all().any(of_another) {
             return Err(Refusal::Claim(ClaimRefusal::Over).into());
         }
-        Ok(self.node.give_back(author, id).await?)
+        Ok((author, id))
     }
 
     /// Every lock that somebody holds.
@@ -200,13 +233,13 @@ async fn in_time(stay: &mut Stay, until: Instant) -> Claimed {
 
 fn yours(word: Word) -> (Option<Epoch>, u64) {
     match word {
-        Word::Yours { token, span } => (token, u64::try_from(span.as_millis()).unwrap_or(u64::MAX)),
+        Word::Yours { token, span } => (token, millis(span)),
         Word::Waits(_) | Word::Lost => (None, 0),
     }
 }
 
-fn spelled(id: ClaimId) -> String {
-    format!("{:016x}", id.0)
+fn millis(span: Duration) -> u64 {
+    u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
 }
 
 fn shared(places: &BTreeMap<String, Vec<Claim>>) -> Vec<Shared> {
@@ -215,7 +248,7 @@ fn shared(places: &BTreeMap<String, Vec<Claim>>) -> Vec<Shared> {
 
 fn programs(claims: &[Claim]) -> Vec<Program> {
     let program = |claim: &Claim| Program {
-        claim: spelled(claim.id),
+        claim: claim.id.to_string(),
         server: claim.server.clone(),
         by: claim.by.clone(),
         says: claim.says.clone(),

@@ -40,6 +40,8 @@ const OTHERWISE: &[(&str, &[&str])] = &[
 /// Said by no operator, and why.
 const SILENT: &[(&str, &str)] = &[
     ("Lock/Take", "`tasuki lock NAME -- COMMAND` has no verb"),
+    ("Lock/Confine", "called by `tasuki lock` before its command starts"),
+    ("Lock/Renew", "called by `tasuki lock` while its command runs"),
     ("Lock/Release", "said by `tasuki lock` when its command has ended"),
     ("Crew/Leave", "said by `tasuki crew join` when it ends"),
     ("Agent/Note", "said by agents of resources, in the words of the commands that they know"),

@@ -7,13 +7,14 @@ use std::{
     net::IpAddr,
     path::PathBuf,
     sync::Arc,
+    time::Duration,
 };
 
 use async_trait::async_trait;
 use futures::stream::BoxStream;
 use tasuki_actors::{
     FileView,
-    handle::{Accepted, Event, NodeHandle, NodeStatus, RegistryError, Stay},
+    handle::{Accepted, ConfineError, Event, JobProcess, NodeHandle, NodeStatus, RegistryError, Stay},
     supervise::TreeNode,
 };
 use tasuki_core::{
@@ -72,6 +73,19 @@ pub trait Node: Send + Sync + 'static {
     /// A program gives its place back.
     async fn give_back(&self, _by: Author, _id: ClaimId) -> Result<Accepted, RegistryError> {
         Err(RegistryError::NoQuorum("nobody has a claim here".to_owned()))
+    }
+    /// Ties a job to a held lock; returns whether the guard kills it at lease expiry.
+    async fn confine(
+        &self,
+        _by: Author,
+        _id: ClaimId,
+        _job: Option<JobProcess>,
+    ) -> Result<bool, ConfineError> {
+        Err(RegistryError::NoQuorum("this node keeps no claims".to_owned()).into())
+    }
+    /// For how long from now on a lock is held.
+    fn renew(&self, _id: ClaimId) -> Result<Duration, RegistryError> {
+        Err(RegistryError::NoQuorum("this node keeps no claims".to_owned()))
     }
     /// What this server believes of the others.
     fn view(&self) -> Arc<View>;
@@ -137,6 +151,14 @@ impl Node for NodeHandle {
 
     async fn give_back(&self, by: Author, id: ClaimId) -> Result<Accepted, RegistryError> {
         NodeHandle::give_back(self, by, id).await
+    }
+
+    async fn confine(&self, by: Author, id: ClaimId, job: Option<JobProcess>) -> Result<bool, ConfineError> {
+        NodeHandle::confine(self, by, id, job).await
+    }
+
+    fn renew(&self, id: ClaimId) -> Result<Duration, RegistryError> {
+        NodeHandle::renew(self, id)
     }
 
     fn view(&self) -> Arc<View> {

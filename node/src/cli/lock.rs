@@ -1,19 +1,14 @@
 //! `tasuki lock NAME -- COMMAND`, `tasuki lock list`
 
-use std::{ffi::OsString, future::pending, io, path::Path, process::ExitCode, time::Duration};
+use std::{ffi::OsString, future::pending, io, path::Path, pin::pin, process::ExitCode, time::Duration};
 
 use clap::{Args, Subcommand};
-use nix::{sys::prctl::set_child_subreaper, unistd::getpid};
 use rustix::process::Signal as Sent;
-use tasuki_core::registry::claims::MOST_SAID;
-use tasuki_system::{
-    held::HELD_COMMAND,
-    process::{ProcessId, kill_below},
-};
+use tasuki_core::{registry::claims::MOST_SAID, time::Timestamp};
+use tasuki_system::{clock, job::Job};
 use tokio::{
-    process::{Child, Command},
     signal::unix::{Signal, SignalKind, signal},
-    time::{Instant, sleep_until},
+    time::sleep,
 };
 
 use super::{
@@ -26,17 +21,24 @@ use crate::{
     app::{
         AppError,
         claims::{LockState, Program, Shared},
+        error::Exit,
     },
     client::{Client, Following},
 };
 
 const EXAMPLES: &str = "\
 The command finds the lock's name in TASUKI_LOCK and its fencing token in TASUKI_LOCK_TOKEN. The exit code is that of \
-the command; 4 when the lock was not free in time, and 5 when it was lost: then the command has been killed.
+the command; 4 when the lock was not free in time, and 5 when it was lost: then the command has been killed. \
+Processes that the command leaves running are ended before the lock passes on.
 
 Examples:
   tasuki lock nightly-backup -- /usr/local/bin/backup
   tasuki lock reindex --no-wait -- sh -c 'reindex --token \"$TASUKI_LOCK_TOKEN\"'";
+
+/// The code with which a node refuses a claim that has ended.
+const CLAIM_ENDED: &str = "TSK-1852";
+/// The shortest interval between two renewals.
+const SOONEST: Duration = Duration::from_millis(5);
 
 /// `tasuki lock …`
 #[derive(Debug, Args)]
@@ -78,7 +80,7 @@ pub(super) async fn perform(context: &Context, arguments: LockArgs) -> Result<Ex
         held = until_held(context, &name, &mut states) => held?,
         _ = tokio::signal::ctrl_c() => return Ok(interrupted()),
     };
-    let ended = Held { states, until: until(&held) }.run(&name, &held, &command).await;
+    let ended = run(&client, states, &name, &held, &command).await;
     if ended.is_ok() {
         // The next one may have it before anybody sees that this one has ended.
         give_back(context, &client, &held.claim).await;
@@ -118,73 +120,102 @@ async fn until_held(
     }
 }
 
-/// Until then it is held, whatever is heard of it.
-fn until(state: &LockState) -> Instant {
-    Instant::now() + Duration::from_millis(state.for_ms)
-}
-
 async fn give_back(context: &Context, client: &Client, claim: &str) {
     match client.lock_release(claim.to_owned()).await {
         Ok(_) => {}
         // Lost, or the node has noticed by itself.
-        Err(error) if error.code() == "TSK-1852" => {}
+        Err(error) if error.code() == CLAIM_ENDED => {}
         Err(error) => context.out.say(&format!("the lock is free as soon as the node can say so: {error}")),
     }
 }
 
-/// A lock that is held, as far as it is known.
-struct Held {
-    states: Following<LockState>,
-    until: Instant,
-}
-
-impl Held {
-    /// Runs the command to its end, or to that of the lock.
-    async fn run(mut self, name: &str, held: &LockState, command: &[OsString]) -> Result<ExitCode, AppError> {
-        let failed = |error: io::Error| AppError::Failed(format!("the command cannot be run: {error}"));
-        // What loses its parent is found here all the same.
-        set_child_subreaper(true).map_err(|error| failed(error.into()))?;
-        // On a terminal they go to the command as well, which decides.
-        let _heard_and_not_followed = [SignalKind::interrupt(), SignalKind::quit()].map(signal);
-        let mut passed_on = PassedOn::new().map_err(failed)?;
-        let token = held.token.unwrap_or_default().to_string();
-        let mut child = Command::new("/proc/self/exe")
-            .arg(HELD_COMMAND)
-            .arg(std::process::id().to_string())
-            .args(command)
-            .env("TASUKI_LOCK", name)
-            .env("TASUKI_LOCK_TOKEN", token)
-            .spawn()
-            .map_err(failed)?;
-        let why = loop {
-            tokio::select! {
-                ended = child.wait() => return Ok(code(ended.map_err(failed)?)),
-                state = self.states.next() => match state {
-                    Ok(state) => self.until = until(&state),
-                    Err(why) => break why,
-                },
-                () = sleep_until(self.until) => {
-                    break AppError::Unreachable("the node says nothing more of the lock".to_owned());
-                }
-                sent = passed_on.next() => pass_on(&child, sent),
-            }
-        };
-        kill_below(getpid().as_raw());
-        Err(AppError::Coded {
-            code: "TSK-1854".to_owned(),
-            message: format!("lock {name} was lost, and the command killed: {why}"),
-            remedy: "`tasuki cluster status` shows which servers are up; run it again when this one is"
-                .to_owned(),
-            exit: crate::app::error::Exit::Unreachable,
-        })
+/// Runs the job until its whole process tree has ended, or the lock is lost.
+async fn run(
+    client: &Client,
+    mut states: Following<LockState>,
+    name: &str,
+    held: &LockState,
+    command: &[OsString],
+) -> Result<ExitCode, AppError> {
+    let failed = |error: io::Error| AppError::Failed(format!("the command cannot be run: {error}"));
+    let not_run = |error: AppError| match error.code() {
+        CLAIM_ENDED => lost(format!("lock {name} was lost before the command started")),
+        _ => error,
+    };
+    let mut deadline = after(clock::now(), held.for_ms);
+    let token = held.token.unwrap_or_default().to_string();
+    let environment = [("TASUKI_LOCK", name), ("TASUKI_LOCK_TOKEN", &token)];
+    let mut job = Job::prepare(command, &environment).map_err(failed)?;
+    let guarded = client.lock_confine(held.claim.clone(), job.pid()).await.map_err(not_run)?;
+    if guarded.is_some() {
+        deadline = renew(client, &held.claim, Duration::ZERO).await.map_err(not_run)?;
     }
+    // A message of the stream can be arbitrarily old when it is read. It may extend the deadline only where the guard
+    // enforces the real one, or where the node is too old to offer anything else.
+    let by_request = guarded == Some(false);
+    let next_renewal =
+        |deadline: Timestamp| renew(client, &held.claim, (deadline.since(clock::now()) / 4).max(SOONEST));
+    let mut renewal = pin!(next_renewal(deadline));
+
+    // On a terminal they go to the command as well, which decides.
+    let _heard_and_not_followed = [SignalKind::interrupt(), SignalKind::quit()].map(signal);
+    let mut passed_on = PassedOn::new().map_err(failed)?;
+    let expired = || "the node did not confirm it in time".to_owned();
+    let why = loop {
+        job.run_until(deadline);
+        tokio::select! {
+            biased;
+            status = job.wait() => match status {
+                Some(status) => return Ok(ExitCode::from(status)),
+                None if deadline <= clock::now() => break expired(),
+                None => break "the lease expired, the node restarted, or the job's supervisor was killed".to_owned(),
+            },
+            state = states.next() => match state {
+                Ok(state) if !by_request => deadline = deadline.max(after(clock::now(), state.for_ms)),
+                Ok(_) => {}
+                Err(AppError::Unreachable(_)) => break "the connection to the node ended".to_owned(),
+                Err(why) => break why.to_string(),
+            },
+            renewed = &mut renewal, if by_request => {
+                match renewed {
+                    Ok(later) => deadline = deadline.max(later),
+                    Err(why) if why.code() == CLAIM_ENDED => break why.to_string(),
+                    // It is tried again until the deadline.
+                    Err(_) => {}
+                }
+                renewal.set(next_renewal(deadline));
+            }
+            () = sleep(deadline.since(clock::now())) => break expired(),
+            sent = passed_on.next() => job.forward(sent),
+        }
+    };
+    let outcome = match job.kill() {
+        Ok(left) if left.is_empty() => "and the command killed".to_owned(),
+        Ok(left) => format!("and processes {left:?} of the command could not be killed"),
+        Err(error) => format!("and the command may still run ({error})"),
+    };
+    Err(lost(format!("lock {name} was lost, {outcome}: {why}")))
 }
 
-/// As a shell says it.
-fn code(ended: std::process::ExitStatus) -> ExitCode {
-    use std::os::unix::process::ExitStatusExt as _;
-    let code = ended.code().or_else(|| Some(128 + ended.signal()?)).unwrap_or(1);
-    ExitCode::from(u8::try_from(code).unwrap_or(1))
+/// After a pause, asks until when the lock is held. The time counts from the request, however late the answer is (R41).
+async fn renew(client: &Client, claim: &str, pause: Duration) -> Result<Timestamp, AppError> {
+    sleep(pause).await;
+    let asked = clock::now();
+    Ok(after(asked, client.lock_renew(claim.to_owned()).await?))
+}
+
+fn after(start: Timestamp, millis: u64) -> Timestamp {
+    start + Duration::from_millis(millis)
+}
+
+fn lost(message: String) -> AppError {
+    AppError::Coded {
+        code: "TSK-1854".to_owned(),
+        message,
+        remedy: "`tasuki cluster status` shows which servers are up; run it again when this one is"
+            .to_owned(),
+        exit: Exit::Unreachable,
+    }
 }
 
 /// Signals that are meant for the command.
@@ -204,13 +235,6 @@ impl PassedOn {
             Some(()) = self.hup.recv() => Sent::HUP,
             else => pending().await,
         }
-    }
-}
-
-fn pass_on(child: &Child, sent: Sent) {
-    let process = child.id().and_then(|pid| ProcessId::of(i32::try_from(pid).ok()?));
-    if let Some(process) = process {
-        process.signal(sent);
     }
 }
 

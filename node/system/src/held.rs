@@ -4,7 +4,10 @@
 use std::{ffi::OsString, io, os::unix::process::CommandExt, process::Command, process::ExitCode};
 
 use nix::{
-    sys::{prctl::set_pdeathsig, signal::Signal},
+    sys::{
+        prctl::set_pdeathsig,
+        signal::{SigSet, Signal},
+    },
     unistd::getppid,
 };
 
@@ -17,7 +20,8 @@ pub const HELD_COMMAND: &str = "__held";
 pub fn become_held(arguments: impl Iterator<Item = OsString>) -> ExitCode {
     let words: Vec<OsString> = arguments.collect();
     let [parent, program, arguments @ ..] = words.as_slice() else { return ExitCode::from(2) };
-    let asked = set_pdeathsig(Signal::SIGKILL);
+    // The supervisor of a job blocks all signals, and the mask is inherited.
+    let asked = set_pdeathsig(Signal::SIGKILL).and_then(|()| SigSet::empty().thread_set_mask());
     // It may have ended before that was asked.
     if asked.is_err() || parent.to_str() != Some(&getppid().to_string()) {
         return ExitCode::FAILURE;

@@ -14,6 +14,7 @@
 //! | [`exec`] | starting and stopping programs in their confinement |
 //! | [`printed`] | what programs print, as a terminal may have it |
 //! | [`held`] | a command that ends with whoever started it |
+//! | [`job`] | the process tree of `tasuki lock` |
 //! | [`fence`] | devices that make sure that another server has stopped |
 //! | [`records`] | what runs here, for a node that starts again |
 //! | [`scsi`] | commands that disks take
@@ -31,6 +32,7 @@ pub mod exec;
 pub mod fence;
 pub mod guard;
 pub mod held;
+pub mod job;
 pub mod layout;
 pub mod log;
 pub mod patience;

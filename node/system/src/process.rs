@@ -4,12 +4,15 @@
 use std::{
     fs, io,
     os::fd::{AsFd, OwnedFd},
+    time::Duration,
 };
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 use serde::{Deserialize, Serialize};
 use tasuki_core::time::Timestamp;
+
+use crate::clock;
 
 /// A process: its number and when it started (clock ticks since boot, `/proc/PID/stat`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -128,21 +131,34 @@ pub fn descendants(processes: &[Stat], root: i32) -> Vec<ProcessId> {
     found
 }
 
+/// Its descendants without itself.
+pub(crate) fn below(processes: &[Stat], root: i32) -> Vec<ProcessId> {
+    descendants(processes, root).into_iter().filter(|process| process.pid != root).collect()
+}
+
+/// Kills the processes that `select` picks, again and again because they may fork meanwhile. Returns those that are left at
+/// `deadline`: they are in uninterruptible sleep, or belong to another user.
+pub(crate) fn kill_all(
+    deadline: Timestamp,
+    select: impl Fn(&[Stat]) -> Vec<ProcessId>,
+) -> io::Result<Vec<ProcessId>> {
+    loop {
+        let left = select(&all()?);
+        left.iter().for_each(|process| process.signal(Signal::KILL));
+        if left.is_empty() || clock::now() >= deadline {
+            return Ok(left);
+        }
+        let open: Vec<OwnedFd> = left.iter().filter_map(ProcessId::open).collect();
+        let millis = deadline.since(clock::now()).as_millis().min(if open.is_empty() { 0 } else { 100 });
+        wait_for_an_end(&open, u16::try_from(millis).unwrap_or_default());
+    }
+}
+
 /// Kills all that descends from a process, with what that starts meanwhile. The process has to be the parent of whatever loses
 /// its own (child subreaper), or that is not found.
 pub fn kill_below(root: i32) {
-    // What hangs in the kernel ends when that lets go of it.
-    for _ in 0..100 {
-        let Ok(processes) = all() else { return };
-        let below: Vec<ProcessId> =
-            descendants(&processes, root).into_iter().filter(|process| process.pid != root).collect();
-        if below.is_empty() {
-            return;
-        }
-        below.iter().for_each(|process| process.signal(Signal::KILL));
-        let left: Vec<OwnedFd> = below.iter().filter_map(ProcessId::open).collect();
-        wait_for_an_end(&left, 100);
-    }
+    let deadline = clock::now() + Duration::from_secs(10);
+    let _they_end_when_the_kernel_lets_them = kill_all(deadline, |all| below(all, root));
 }
 
 #[cfg(test)]

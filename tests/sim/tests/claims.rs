@@ -2,16 +2,22 @@
 //! time. What many programs saw is written down, and has to be one history.
 
 use std::{
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
-use tasuki_actors::{NodeHandle, handle::Claimed};
+use tasuki_actors::{
+    NodeHandle,
+    handle::{Claimed, JobProcess, Jobs, Stay},
+};
 use tasuki_core::{
     ids::{Epoch, ServerName},
     registry::{
         Author,
-        claims::{Place, Word},
+        claims::{ClaimId, Place, Word},
         level::KNOWN,
     },
 };
@@ -215,4 +221,84 @@ async fn a_crew_sees_its_members_come_and_go() {
     sees(&["kiki", "mimi"]).await;
     twin.kill_machine(&"mimi".into()).await;
     sees(&["kiki"]).await;
+}
+
+fn operator() -> Author {
+    Author::Operator("mei".into())
+}
+
+/// kiki holds lock 0 and lala waits for it.
+async fn holder_and_waiter(twin: &Twin, near: bool) -> (Stay, Stay) {
+    let take = async |server: &str, near| {
+        twin.node(&server.into()).unwrap().claim(operator(), lock(0), String::new(), near).await.unwrap()
+    };
+    let mut holder = take("kiki", near).await;
+    granted(&mut holder).await;
+    (holder, take("lala", true).await)
+}
+
+async fn granted(stay: &mut Stay) {
+    in_time("the lock is granted", async { while !matches!(stay.next().await.word, Word::Yours { .. }) {} })
+        .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn r41_a_remote_holder_keeps_its_last_renewal_through_a_disconnect_and_a_restart_of_the_node() {
+    for restart in [false, true] {
+        let twin = three().await;
+        let (holder, mut waiter) = holder_and_waiter(&twin, false).await;
+        let (kiki, id) = (twin.node(&"kiki".into()).unwrap(), holder.id());
+        assert!(twin.node(&"lala".into()).unwrap().renew(waiter.id()).is_err(), "it only waits");
+        // What the stream promised is long over.
+        sleep(DETECT * 2).await;
+        let until = Instant::now() + kiki.renew(id).unwrap();
+        drop(holder);
+        assert!(kiki.renew(id).is_err(), "its stream has ended");
+        if restart {
+            twin.kill_node(&"kiki".into()).await;
+            twin.boot(&"kiki".into()).await;
+        }
+        granted(&mut waiter).await;
+        assert!(Instant::now() > until, "restart: {restart}");
+    }
+}
+
+/// A job that survives SIGKILL until the flag is cleared.
+struct StuckJob(AtomicBool);
+
+#[async_trait::async_trait]
+impl Jobs for StuckJob {
+    async fn confine(&self, _: ClaimId, _: Epoch, _: JobProcess) -> Result<bool, String> {
+        Ok(true)
+    }
+
+    async fn end(&self, _: ClaimId) -> Result<(), String> {
+        if self.0.load(Ordering::Relaxed) { Err("it waits for a disk".to_owned()) } else { Ok(()) }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn r41_a_lock_passes_on_only_when_its_job_is_gone() {
+    let twin = three().await;
+    let (job, server) = (Arc::new(StuckJob(AtomicBool::new(true))), ServerName::from("kiki"));
+    let kiki = twin.node(&server).unwrap();
+    kiki.set_jobs(job.clone());
+    let (holder, mut waiter) = holder_and_waiter(&twin, true).await;
+    let process = Some(JobProcess { parent: 7, pid: 8 });
+    assert!(kiki.confine(operator(), holder.id(), process).await.unwrap());
+    let mut still_waits = async |after: &str| {
+        sleep(DETECT * 5).await;
+        assert_eq!(waiter.now().word, Word::Waits(1), "after {after}");
+    };
+
+    assert!(kiki.give_back(operator(), holder.id()).await.is_err());
+    still_waits("a release").await;
+    drop(holder);
+    still_waits("the holder's death").await;
+    twin.kill_node(&server).await;
+    twin.boot(&server).await;
+    twin.node(&server).unwrap().set_jobs(job.clone());
+    still_waits("a restart of the node").await;
+    job.0.store(false, Ordering::Relaxed);
+    granted(&mut waiter).await;
 }

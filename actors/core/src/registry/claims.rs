@@ -3,8 +3,16 @@
 //! A program on a server, or one that calls that server, has a claim: a place in the queue of a lock, whose first
 //! holds it, or a place in a crew. It ends when the program gives it back, when its connection to the node ends,
 //! or with the server, once its lease has provably ended (R41). Programs come and go all day: that is no history.
+//!
+//! A restart of the node ends its claims too, unless the holder may still be acting: a job that is being killed, or a
+//! program on another machine. Such a lock is *pinned*, and the next node releases it when that is safe.
 
-use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    sync::Arc,
+    time::Duration,
+};
 
 use serde::{Deserialize, Serialize};
 
@@ -65,6 +73,9 @@ pub struct Claims {
     pub locks: Arc<BTreeMap<String, Vec<Claim>>>,
     /// The members of each crew that has some, in the order in which they came.
     pub crews: Arc<BTreeMap<String, Vec<Claim>>>,
+    /// The claims that keep their lock through a restart of their node.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub pinned: Arc<BTreeSet<ClaimId>>,
 }
 
 /// What programs do.
@@ -89,6 +100,13 @@ pub enum ClaimCommand {
         /// Where it was.
         place: Place,
         /// Its claim.
+        id: ClaimId,
+    },
+    /// The holder may act after its node has died, so a restart of that node must not pass the lock on.
+    Pin {
+        /// The lock.
+        place: Place,
+        /// The claim, which may still be waiting.
         id: ClaimId,
     },
 }
@@ -252,6 +270,14 @@ impl Claims {
             .collect()
     }
 
+    /// The pinned locks that earlier nodes of this server held.
+    #[must_use]
+    pub fn inherited(&self, server: &ServerName, incarnation: Incarnation) -> Vec<(Place, ClaimId)> {
+        let earlier =
+            self.all().filter(|(_, claim)| claim.server == *server && claim.incarnation < incarnation);
+        earlier.map(|(place, claim)| (place, claim.id)).collect()
+    }
+
     /// So many there are.
     fn count(&self) -> usize {
         self.locks.values().chain(self.crews.values()).map(Vec::len).sum()
@@ -290,12 +316,35 @@ impl Claims {
         }
     }
 
+    /// Returns whether the claim exists.
+    pub(super) fn pin(&mut self, place: &Place, id: ClaimId) -> bool {
+        let exists = self.standing(place, id) != Standing::Nowhere;
+        if exists {
+            Arc::make_mut(&mut self.pinned).insert(id);
+        }
+        exists
+    }
+
+    /// A server's node has restarted: of its claims, only the pinned holders of locks stay.
+    pub(super) fn restart_of(&mut self, server: &ServerName, above: Epoch) {
+        if self.has_some(server) {
+            let pinned = self.pinned.clone();
+            self.retain(above, |claim| {
+                claim.server != *server || claim.token.is_some() && pinned.contains(&claim.id)
+            });
+        }
+    }
+
     fn retain(&mut self, above: Epoch, stays: impl Fn(&Claim) -> bool) {
         for places in [&mut self.locks, &mut self.crews] {
             Arc::make_mut(places).retain(|_, all| {
                 all.retain(&stays);
                 !all.is_empty()
             });
+        }
+        if !self.pinned.is_empty() {
+            let left = self.locks.values().flatten().map(|claim| claim.id);
+            self.pinned = Arc::new(left.filter(|id| self.pinned.contains(id)).collect());
         }
         self.pass_on(above);
     }
@@ -314,6 +363,12 @@ impl Claims {
     }
 }
 
+impl fmt::Display for ClaimId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:016x}", self.0)
+    }
+}
+
 impl fmt::Display for Place {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -328,6 +383,7 @@ impl fmt::Display for ClaimCommand {
         match self {
             Self::Enter { place, server, .. } => write!(f, "a program on {server} wants {place}"),
             Self::Leave { place, .. } => write!(f, "a program gives {place} back"),
+            Self::Pin { place, .. } => write!(f, "a claim of {place} is to outlive its node"),
         }
     }
 }

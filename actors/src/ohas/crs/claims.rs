@@ -2,12 +2,13 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
     time::Duration,
 };
 
+use async_trait::async_trait;
 use tasuki_core::{
-    ids::Incarnation,
+    ids::{Epoch, Incarnation},
     leaving::{self, Leave},
     registry::{
         Author, Command, Refusal, State as Registry,
@@ -27,17 +28,55 @@ use crate::{
 
 /// A node that has just started is known to the registry after so long, or something is wrong.
 const PRESENTED: Duration = Duration::from_secs(10);
+/// The shortest interval between two messages that say the same.
+const SOONEST: Duration = Duration::from_millis(2);
+
+/// The root of a job's process tree.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct JobProcess {
+    /// The caller's pid, as the kernel reported it to this node.
+    pub parent: i32,
+    /// The pid of a child of the caller, as the caller knows it.
+    pub pid: u32,
+}
+
+/// The process trees that run under locks on this server, including those of earlier nodes.
+#[async_trait]
+pub trait Jobs: Send + Sync + 'static {
+    /// Makes a process and its descendants the claim's job. Returns whether the guard kills them at lease expiry.
+    async fn confine(&self, claim: ClaimId, token: Epoch, process: JobProcess) -> Result<bool, String>;
+    /// Kills the claim's job, if it has one. Fails while any process of it is left.
+    async fn end(&self, claim: ClaimId) -> Result<(), String>;
+}
+
+/// Why a job must not start.
+#[derive(Debug, thiserror::Error)]
+pub enum ConfineError {
+    /// The lock is not held, or there is no quorum.
+    #[error(transparent)]
+    Registry(#[from] RegistryError),
+    /// The process cannot be tracked.
+    #[error("{0}")]
+    Process(String),
+}
 
 /// The claims of programs that are connected here; of those that were, until when they may believe in them.
 #[derive(Default)]
 pub struct Claims {
     here: Mutex<BTreeMap<ClaimId, Option<Timestamp>>>,
+    /// The end of the latest promise that [`Claims::renew`] made. Locked only while `here` is.
+    renewed: Mutex<BTreeMap<ClaimId, Timestamp>>,
+    pub(crate) jobs: OnceLock<Arc<dyn Jobs>>,
     pub(super) actor: Slot<ClaimsMsg>,
 }
 
 impl Claims {
     pub(super) fn here(&self) -> MutexGuard<'_, BTreeMap<ClaimId, Option<Timestamp>>> {
         self.here.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn renewed(&self) -> MutexGuard<'_, BTreeMap<ClaimId, Timestamp>> {
+        self.renewed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// A program wants a place.
@@ -69,13 +108,69 @@ impl Claims {
         let server = context.me().clone();
         let command =
             Command::Claim { command: ClaimCommand::Enter { place, id, server, incarnation, says } };
-        let accepted = propose(context, by, command, None, Vec::new()).await?;
+        let accepted = propose(context, by.clone(), command, None, Vec::new()).await?;
+        if !near && matches!(stay.place, Place::Lock(_)) {
+            pin(context, by, stay.place.clone(), id).await?;
+        }
         let applied = stay.registry.wait_for(|registry| registry.revision >= accepted.revision).await;
         applied.map_err(|_| RegistryError::NoQuorum("this node ends".to_owned()))?;
         Ok(stay)
     }
 
-    /// A program gives its place back.
+    /// For how long from now on a lock is held. The caller counts that from when it asked.
+    ///
+    /// # Errors
+    /// Refused unless the claim holds its lock.
+    pub fn renew(&self, context: &Context, id: ClaimId) -> Result<Duration, RegistryError> {
+        self.promise(context, id).map(|(_, _, span)| span)
+    }
+
+    fn promise(&self, context: &Context, id: ClaimId) -> Result<(Place, Epoch, Duration), RegistryError> {
+        let registry = context.state();
+        let place = place_of(context, &registry, id)?;
+        let (now, lease) = (context.ports.clock.now(), *context.lease.borrow());
+        let word = standing(context, &registry, &place, id).word(true, lease, now);
+        let here = self.here();
+        let (Word::Yours { token: Some(token), span }, Some(None)) = (word, here.get(&id)) else {
+            return Err(over());
+        };
+        self.renewed().insert(id, now + span);
+        Ok((place, token, span))
+    }
+
+    /// Ties a job to a held lock: the lock passes on only when the job is gone. `process` is `None` for a caller whose
+    /// processes this node cannot see. Returns whether the guard kills the job at lease expiry.
+    ///
+    /// # Errors
+    /// When the job must not start.
+    pub async fn confine(
+        &self,
+        context: &Arc<Context>,
+        by: Author,
+        id: ClaimId,
+        process: Option<JobProcess>,
+    ) -> Result<bool, ConfineError> {
+        let (place, token, _) = self.promise(context, id)?;
+        pin(context, by, place, id).await?;
+        let (Some(jobs), Some(process)) = (self.jobs.get(), process) else { return Ok(false) };
+        let guarded = jobs.confine(id, token, process).await.map_err(ConfineError::Process)?;
+        // The claim may have been released meanwhile, while it had no job to end.
+        if let Err(lost) = self.promise(context, id) {
+            jobs.end(id).await.map_err(ConfineError::Process)?;
+            return Err(lost.into());
+        }
+        Ok(guarded)
+    }
+
+    /// R41: comes before every release of a claim.
+    pub(super) async fn end_job(&self, id: ClaimId) -> Result<(), String> {
+        match self.jobs.get() {
+            Some(jobs) => jobs.end(id).await,
+            None => Ok(()),
+        }
+    }
+
+    /// A program gives its place back. Its job, if it has one, is killed first.
     ///
     /// # Errors
     /// As for every proposal; refused when the place was lost before.
@@ -86,10 +181,42 @@ impl Claims {
         id: ClaimId,
     ) -> Result<Accepted, RegistryError> {
         let registry = context.state();
-        let found = registry.claims.all().find(|(_, claim)| claim.id == id && claim.server == *context.me());
-        let (place, _) = found.ok_or(RegistryError::Refused(Refusal::Claim(ClaimRefusal::Over)))?;
+        let place = place_of(context, &registry, id)?;
+        let ended = self.end_job(id).await;
+        ended.map_err(|why| {
+            RegistryError::Unclear(format!("{place} stays held until its job is gone: {why}"))
+        })?;
         let command = Command::Claim { command: ClaimCommand::Leave { place, id } };
         propose(context, by, command, None, Vec::new()).await
+    }
+}
+
+fn over() -> RegistryError {
+    RegistryError::Refused(Refusal::Claim(ClaimRefusal::Over))
+}
+
+fn place_of(context: &Context, registry: &Registry, id: ClaimId) -> Result<Place, RegistryError> {
+    let found = registry.claims.all().find(|(_, claim)| claim.id == id && claim.server == *context.me());
+    found.map(|(place, _)| place).ok_or_else(over)
+}
+
+fn standing(context: &Context, registry: &Registry, place: &Place, id: ClaimId) -> Standing {
+    // A server that leaves tells its programs first.
+    match leaving::decide(registry, context.me()) {
+        Leave::Stays => registry.claims.standing(place, id),
+        Leave::Waits(_) | Leave::Goes(_) => Standing::Nowhere,
+    }
+}
+
+/// Keeps a lock through a restart of this node. During a rolling upgrade the lock works without that.
+async fn pin(context: &Arc<Context>, by: Author, place: Place, id: ClaimId) -> Result<(), RegistryError> {
+    if context.state().claims.pinned.contains(&id) {
+        return Ok(());
+    }
+    let command = Command::Claim { command: ClaimCommand::Pin { place, id } };
+    match propose(context, by, command, None, Vec::new()).await {
+        Ok(_) | Err(RegistryError::Refused(Refusal::NotYet { .. })) => Ok(()),
+        Err(error) => Err(error),
     }
 }
 
@@ -138,7 +265,12 @@ impl Stay {
             let (claimed, now) = self.look();
             let again = self.context.timing().lease / 4;
             let due = match &self.told {
-                Some((told, at)) if is_same(told, &claimed) => again.saturating_sub(now.since(*at)),
+                Some((told, at)) if is_same(told, &claimed) => {
+                    // A promise is short while the lease waits for an election, and must be extended before it ends.
+                    let promised =
+                        if let Word::Yours { span, .. } = told.word { span } else { Duration::MAX };
+                    again.min(promised / 3).max(SOONEST).saturating_sub(now.since(*at))
+                }
                 _ => Duration::ZERO,
             };
             if due.is_zero() {
@@ -159,11 +291,7 @@ impl Stay {
     fn look(&mut self) -> (Claimed, Timestamp) {
         let registry = self.registry.borrow_and_update().clone();
         let (now, lease) = (self.context.ports.clock.now(), *self.context.lease.borrow());
-        // Who leaves tells its programs first.
-        let standing = match leaving::decide(&registry, self.context.me()) {
-            Leave::Stays => registry.claims.standing(&self.place, self.id),
-            Leave::Waits(_) | Leave::Goes(_) => Standing::Nowhere,
-        };
+        let standing = standing(&self.context, &registry, &self.place, self.id);
         let word = standing.word(self.promised.is_some(), lease, now);
         (Claimed { word, all: self.seen(&registry) }, now)
     }
@@ -197,14 +325,18 @@ fn is_same(told: &Claimed, now: &Claimed) -> bool {
 
 impl Drop for Stay {
     fn drop(&mut self) {
-        // What is far away may believe in a promise that this node cannot take back, and who was told that it has lost
-        // its place needs a moment to end, as the guard does.
+        // A remote holder relies on promises that this node cannot take back, and counts them on its own clock. It needs
+        // time to stop afterwards, as the guard does, and so does a holder that was told that it has lost its place.
+        let timing = self.context.timing();
         let is_lost = matches!(&self.told, Some((Claimed { word: Word::Lost, .. }, _)));
-        let end = self.context.ports.clock.now() + self.context.timing().guard_budget;
-        let until = self.promised.filter(|_| !self.near).max(Some(end).filter(|_| is_lost));
-        if let Some(here) = self.claims.here().get_mut(&self.id) {
-            *here = Some(until.unwrap_or_default());
+        let stopped = self.context.ports.clock.now() + timing.guard_budget;
+        let mut here = self.claims.here();
+        let promised = self.promised.max(self.claims.renewed().remove(&self.id)).filter(|_| !self.near);
+        let expired = promised.map(|end| end + timing.guard_budget + timing.clock_margin);
+        if let Some(until) = here.get_mut(&self.id) {
+            *until = Some(expired.max(is_lost.then_some(stopped)).unwrap_or_default());
         }
+        drop(here);
         self.claims.actor.cast(ClaimsMsg::Look);
     }
 }

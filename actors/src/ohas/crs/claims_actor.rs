@@ -1,4 +1,4 @@
-//! Gives back what programs had of locks and crews that are gone.
+//! Gives back what programs had of locks and crews that are gone, each after its job has ended (R41).
 //!
 //! Started by the resource services; owns which claims are being given back. Lost at a restart: nothing; what is
 //! still in the registry is found again.
@@ -6,9 +6,12 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use ractor::{Actor, ActorProcessingErr, ActorRef};
-use tasuki_core::registry::{
-    Author, Command,
-    claims::{ClaimCommand, ClaimId},
+use tasuki_core::{
+    registry::{
+        Author, Command,
+        claims::{ClaimCommand, ClaimId},
+    },
+    time::Timestamp,
 };
 
 use super::claims::Claims;
@@ -25,6 +28,8 @@ pub enum ClaimsMsg {
     Look,
     /// One was given back, or could not be.
     Done(ClaimId),
+    /// A claim stays because its job has not ended, and why.
+    JobLeft(ClaimId, String),
 }
 
 /// The actor.
@@ -35,6 +40,10 @@ pub struct State {
     context: Arc<Context>,
     claims: Arc<Claims>,
     under_way: BTreeSet<ClaimId>,
+    /// The claims whose job was reported as not ending.
+    reported: BTreeSet<ClaimId>,
+    /// When this actor started, and the lease that the guard held then. They bound what earlier nodes promised.
+    started: (Timestamp, Option<Timestamp>),
     /// Set while something is to be given back, now or later.
     again: Alarm,
     _follow: Follow,
@@ -54,7 +63,9 @@ impl Actor for ClaimsActor {
         let follow = Follow::changes(context.registry.subscribe(), me.clone(), || ClaimsMsg::Look);
         let again = Alarm::of(me, || ClaimsMsg::Look);
         again.set(Some(Duration::ZERO));
-        Ok(State { context, claims, under_way: BTreeSet::new(), again, _follow: follow })
+        let started = (context.ports.clock.now(), context.ports.guard.lease_end());
+        let (under_way, reported) = (BTreeSet::new(), BTreeSet::new());
+        Ok(State { context, claims, under_way, reported, started, again, _follow: follow })
     }
 
     async fn handle(
@@ -68,6 +79,13 @@ impl Actor for ClaimsActor {
             // What could not be given back is tried again at the next look.
             ClaimsMsg::Done(id) => {
                 state.under_way.remove(&id);
+                state.reported.remove(&id);
+            }
+            ClaimsMsg::JobLeft(id, why) => {
+                state.under_way.remove(&id);
+                if state.reported.insert(id) {
+                    tracing::warn!(claim = %id, why, "a lock stays held until its job is gone");
+                }
             }
         }
         Ok(())
@@ -75,24 +93,41 @@ impl Actor for ClaimsActor {
 }
 
 impl State {
+    /// When every holder that an earlier node of this server served has stopped, if it keeps to its deadline.
+    fn earlier_promises_end(&self) -> Timestamp {
+        let (timing, (started, guarded)) = (self.context.timing(), self.started);
+        let lease_end = (started + timing.lease).max(guarded.unwrap_or_default());
+        lease_end + timing.guard_budget + timing.clock_margin
+    }
+
     fn look(&mut self, me: &ActorRef<ClaimsMsg>) {
         let (registry, now) = (self.context.state(), self.context.ports.clock.now());
         let node = (self.context.me(), self.context.options.incarnation);
-        let left_behind = {
+        // The earlier node may be alive until the registry has accepted this one, which is then still incarnation 0.
+        let inherited = registry.claims.inherited(node.0, *self.context.incarnation.borrow());
+        let has_inherited = !registry.claims.inherited(node.0, node.1).is_empty();
+        let mut left_behind = {
             let mut here = self.claims.here();
             let left_behind = registry.claims.left_behind(node, &here, now);
             // One that comes into the registry only now is nobody's all the same.
             here.retain(|_, until| until.is_none_or(|until| now < until));
-            let waits = !left_behind.is_empty() || here.values().any(Option::is_some);
+            let waits = has_inherited || !left_behind.is_empty() || here.values().any(Option::is_some);
             self.again.set(waits.then(|| self.context.timing().path_lost));
             left_behind
         };
+        if now >= self.earlier_promises_end() {
+            left_behind.extend(inherited);
+        }
         for (place, id) in left_behind {
             if !self.under_way.insert(id) {
                 continue;
             }
-            let (context, me) = (self.context.clone(), me.clone());
+            let (context, claims, me) = (self.context.clone(), self.claims.clone(), me.clone());
             tokio::spawn(async move {
+                if let Err(why) = claims.end_job(id).await {
+                    let _ = me.cast(ClaimsMsg::JobLeft(id, why));
+                    return;
+                }
                 let author = Author::Server(context.me().clone());
                 let command = Command::Claim { command: ClaimCommand::Leave { place, id } };
                 if let Err(error) = propose(&context, author, command, None, Vec::new()).await {

@@ -29,6 +29,7 @@ use tonic::{
     codegen::{Body as HttpBody, StdError, http},
     metadata::{MetadataMap, MetadataValue},
     server::Grpc,
+    transport::server::UdsConnectInfo,
 };
 use tower::{Service, service_fn};
 
@@ -82,8 +83,18 @@ pub(super) fn not_understood(error: Malformed) -> AppError {
     AppError::Invalid(error.to_string())
 }
 
-/// Who asks, if they may ask at all, the key of their certificate, and their request.
-type Asked = (Result<Caller, AppError>, Option<Fingerprint>, Bytes);
+/// Who asks, if they may ask at all, their connection, and their request.
+type Asked = (Result<Caller, AppError>, Peer, Bytes);
+
+/// What the transport knows of a caller.
+#[derive(Clone)]
+struct Peer {
+    /// The key of its certificate.
+    key: Option<Fingerprint>,
+    /// Its pid, on a local socket, if it is visible in this node's pid namespace.
+    pid: Option<i32>,
+}
+
 type Answer = BoxFuture<'static, Result<Vec<u8>, Status>>;
 type Answers = BoxStream<'static, Result<Vec<u8>, Status>>;
 /// Goes on for as long as somebody follows it, or until it is lost.
@@ -130,9 +141,26 @@ impl Served {
         Q: Call,
         A: OnWire<Q::Answer> + 'static,
     {
-        let one = move |app, (by, key, request): Asked| -> Answer {
+        let one = move |app, (by, Peer { key, .. }, request): Asked| -> Answer {
             let answer = by.map_err(Status::from).and_then(|by| Ok(act(app, &by, key, read(request)?)?));
             Box::pin(ready(answer.map(|answer| answer.into_wire().encode_to_vec())))
+        };
+        self.methods.insert(Q::PATH, (name, Method::One(Arc::new(one))));
+    }
+
+    /// As [`Served::answer`], for a method that needs the pid of a local caller.
+    pub(super) fn answer_by_pid<Q, A, F>(
+        &mut self,
+        name: &'static str,
+        act: fn(App, Caller, Option<i32>, Q) -> F,
+    ) where
+        Q: Call,
+        A: OnWire<Q::Answer>,
+        F: Future<Output = Result<A, AppError>> + Send + 'static,
+    {
+        let one = move |app, (by, Peer { pid, .. }, request): Asked| -> Answer {
+            let acting = by.map_err(Status::from).and_then(|by| Ok(act(app, by, pid, read(request)?)));
+            Box::pin(async move { Ok(acting?.await?.into_wire().encode_to_vec()) })
         };
         self.methods.insert(Q::PATH, (name, Method::One(Arc::new(one))));
     }
@@ -177,7 +205,7 @@ impl Served {
         Q: Watch,
         A: OnWire<Q::Answer> + 'static,
     {
-        let many = move |app, (by, key, request): Asked| -> Result<Answers, Status> {
+        let many = move |app, (by, Peer { key, .. }, request): Asked| -> Result<Answers, Status> {
             // Only the local socket asks for no certificate.
             let answers = act(app, by?, key.is_none(), read(request)?)?;
             let sent = |answer: Result<A, AppError>| Ok(answer?.into_wire().encode_to_vec());
@@ -283,8 +311,10 @@ impl Face {
             (Err(refused), _) => return Status::from(refused).into_http(),
         }
         let head = Arc::new(head);
-        let key = key_of(head.extensions());
-        let asked = move |request: Request<Bytes>| (by.clone(), key.clone(), request.into_inner());
+        let local = head.extensions().get::<UdsConnectInfo>().and_then(|local| local.peer_cred);
+        let pid = local.and_then(|caller| caller.pid()).filter(|pid| *pid > 0);
+        let peer = Peer { key: key_of(head.extensions()), pid };
+        let asked = move |request: Request<Bytes>| (by.clone(), peer.clone(), request.into_inner());
         match method {
             Method::One(act) | Method::Open(act) => {
                 let one = service_fn(move |request| {

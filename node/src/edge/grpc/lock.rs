@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use futures::StreamExt as _;
-use tasuki_actors::handle::Accepted;
-use tasuki_proto::v1::TakeLockRequest;
+use tasuki_actors::handle::{Accepted, JobProcess};
+use tasuki_proto::v1::{ConfineJobRequest, TakeLockRequest};
+use tonic::{Code, Request};
 
 use super::calls::Served;
 use crate::{
@@ -16,6 +17,8 @@ use crate::{
 };
 
 calls! {
+    /// For how many milliseconds after this call began a lock is held.
+    fn lock_renew(claim: String) -> u64 = RenewLockRequest, |app, by| app.lock_renew(&by, &claim);
     /// Gives a lock back, or a place in its queue.
     fn lock_release(claim: String) -> Accepted = ReleaseLockRequest,
         |app, by| app.lock_release(&by, &claim).await;
@@ -28,6 +31,10 @@ pub(super) fn serve_holders(served: &mut Served) {
     served.hold("lock_take", |app, by, near, request: TakeLockRequest| {
         let TakeLockRequest { name, says, wait_ms } = request;
         Ok(app.lock_take(&by, near, (name, says), wait_ms.map(Duration::from_millis))?.boxed())
+    });
+    served.answer_by_pid("lock_confine", |app, by, caller, request: ConfineJobRequest| async move {
+        let process = caller.map(|parent| JobProcess { parent, pid: request.pid });
+        app.lock_confine(&by, &request.claim, process).await
     });
 }
 
@@ -45,6 +52,19 @@ impl Client {
         let wait_ms = wait.map(|wait| u64::try_from(wait.as_millis()).unwrap_or(u64::MAX));
         self.follow(TakeLockRequest { name, says, wait_ms }).await
     }
+
+    /// Makes a child of this process the job of a held lock. Returns whether the guard kills it at lease expiry; `None`
+    /// from an older node, which has neither this call nor [`Client::lock_renew`].
+    ///
+    /// # Errors
+    /// As the node says, or because it cannot be reached.
+    pub async fn lock_confine(&self, claim: String, pid: u32) -> Result<Option<bool>, AppError> {
+        match self.call(Request::new(ConfineJobRequest { claim, pid })).await {
+            Ok(answer) => Ok(Some(answer.guarded)),
+            Err(status) if status.code() == Code::Unimplemented => Ok(None),
+            Err(status) => Err(status.into()),
+        }
+    }
 }
 
 messages! {
@@ -52,4 +72,8 @@ messages! {
     LockState = LockState { claim, token, for_ms, programs }
     Shared = LockInfo { name, programs }
 }
-wrapped! { Vec<Shared> = ListLocksResponse { locks } }
+wrapped! {
+    Vec<Shared> = ListLocksResponse { locks }
+    u64 = RenewLockResponse { for_ms }
+    bool = ConfineJobResponse { guarded }
+}

@@ -32,11 +32,20 @@ impl Change<'_> {
                 let was_there = self.state.claims.leave(place, *id, above);
                 if was_there { Ok(()) } else { Err(Refusal::Claim(ClaimRefusal::Over)) }
             }
+            ClaimCommand::Pin { place, id } => {
+                self.state.claims.pin(place, *id).then_some(()).ok_or(Refusal::Claim(ClaimRefusal::Over))
+            }
         }
     }
 
-    /// The node that the programs of a server were connected to is no more.
+    /// The node that the programs of a server were connected to is no more. Its presence is already updated: a server
+    /// that is up has restarted its node, and one that is down has provably stopped.
     pub(super) fn claims_end(&mut self, server: &ServerName) {
-        self.state.claims.end_of(server, self.state.retired_epoch);
+        let above = self.state.retired_epoch;
+        if self.state.presence(server).is_some_and(|presence| presence.up) {
+            self.state.claims.restart_of(server, above);
+        } else {
+            self.state.claims.end_of(server, above);
+        }
     }
 }

@@ -73,6 +73,31 @@ fn the_end_of_a_server_or_of_its_node_frees_what_its_programs_had() {
 }
 
 #[test]
+fn r41_a_pinned_lock_outlives_its_node_but_not_its_server() {
+    let pin = |name, id| Command::Claim { command: ClaimCommand::Pin { place: lock(name), id: ClaimId(id) } };
+    assert!(crate::registry::level::needs(&pin("a", 1), None).0 >= 11, "level 10 does not know it");
+    let mut play = ready();
+    assert_eq!(play.refused(pin("a", 1)), Refusal::Claim(ClaimRefusal::Over));
+    for (id, server) in [(1, "kiki"), (2, "kiki"), (3, "lala"), (4, "momo")] {
+        play.ok(enter(lock("a"), id, server, 1));
+        play.ok(pin("a", id));
+    }
+    for (incarnation, boot) in [(2, "boot-1"), (3, "boot-1")] {
+        play.start("kiki", incarnation, boot);
+        assert_eq!(held(&play, "a"), Some((1, Epoch(1))));
+        let inherited = play.state.claims.inherited(&"kiki".into(), Incarnation(incarnation));
+        assert_eq!(inherited, [(lock("a"), ClaimId(1))], "a claim that only waited has ended");
+    }
+    assert_eq!(play.state.claims.inherited(&"lala".into(), Incarnation(1)), []);
+    play.ok(leave(lock("a"), 1));
+    assert_eq!(held(&play, "a"), Some((3, Epoch(2))));
+    play.ok(gone("lala", 1));
+    assert_eq!(held(&play, "a"), Some((4, Epoch(3))));
+    play.ok(leave(lock("a"), 4));
+    assert!(play.state.claims.pinned.is_empty());
+}
+
+#[test]
 fn a_server_that_leaves_waits_until_its_programs_have_given_back_what_they_had() {
     let mut play = ready();
     play.ok(enter(lock("a"), 1, "kiki", 1));
