@@ -225,6 +225,10 @@ impl Inner {
             Some(Asked::Lease(server, request)) => {
                 return lease_call::answer(&self.parts.sync.lease, (server, request)).await;
             }
+            Some(Asked::Booted(new)) => {
+                self.parts.sync.lease.cast(LeaseMsg::Booted(from.clone(), new));
+                return lease_call::written(&());
+            }
             Some(Asked::Answered(term)) => {
                 return lease_call::written(&raft.answered_before(term).await);
             }

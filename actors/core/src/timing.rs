@@ -14,7 +14,10 @@ use std::{fmt, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
-use crate::time::millis;
+use crate::{
+    planted::{self, Planted},
+    time::millis,
+};
 
 /// All times of a cluster. Made by [`Timing::from_detect`]; single values may be overridden.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -57,6 +60,13 @@ pub struct Timing {
 /// The largest rate at which Linux slews a clock is one twelfth, 8.3 %, on each of two servers: what the
 /// fastest counts beyond what the slowest does is two elevenths of that. See the module.
 const MARGIN_SHARE: (u32, u32) = (2, 11);
+
+/// The clock margin for a time that the holder counts, rounded up to whole milliseconds.
+pub(crate) fn least_margin(held: Duration) -> Duration {
+    let (times, of) = MARGIN_SHARE;
+    let nanos = held.as_nanos() * u128::from(times);
+    Duration::from_millis(u64::try_from(nanos.div_ceil(u128::from(of) * 1_000_000)).unwrap_or(u64::MAX))
+}
 
 /// A voter that syncs its vote to a slow disk, or is in the next town, needs so long.
 const VOTE: Duration = Duration::from_millis(120);
@@ -147,7 +157,13 @@ impl Timing {
             watchdog: self.watchdog.max(other.watchdog),
             automatic: self.automatic && other.automatic,
         };
-        Self { clock_margin: mixed.clock_margin.max(mixed.least_clock_margin()), ..mixed }
+        if planted::is(Planted::WatchdogByNewTimes) {
+            return Self { clock_margin: mixed.clock_margin.max(mixed.least_clock_margin()), ..mixed };
+        }
+        // A longer lease lowers `watchdog_cost`, but not for a guard that goes by the other set: the margin makes up for it.
+        let stop = |times: &Self| times.guard_budget + times.watchdog_cost();
+        let held = mixed.held().max(mixed.lease + stop(self).max(stop(other)));
+        Self { clock_margin: mixed.clock_margin.max(least_margin(held)) + (held - mixed.held()), ..mixed }
     }
 
     /// What the holder's side counts with its own clock, from sending a request until nothing of it can
@@ -159,9 +175,7 @@ impl Timing {
     /// The least clock margin for these times, rounded up to whole milliseconds (R9; see the module).
     #[must_use]
     pub fn least_clock_margin(&self) -> Duration {
-        let (times, of) = MARGIN_SHARE;
-        let nanos = self.held().as_nanos() * u128::from(times);
-        Duration::from_millis(u64::try_from(nanos.div_ceil(u128::from(of) * 1_000_000)).unwrap_or(u64::MAX))
+        least_margin(self.held())
     }
 
     /// How long after a server's last grant its groups may be started elsewhere, when nobody has
@@ -335,6 +349,8 @@ mod tests {
                 let both = one.beside(other);
                 assert_eq!(both.check(), Ok(()), "{one:?} {other:?}");
                 assert!(both.takeover_wait() >= one.takeover_wait().max(other.takeover_wait()));
+                let grace = |times: &Timing| times.takeover_wait() - times.lease;
+                assert!(grace(&both) >= grace(one).max(grace(other)), "{one:?} {other:?}");
             }
             assert_eq!(one.beside(one), *one);
         }

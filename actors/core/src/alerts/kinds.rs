@@ -92,6 +92,7 @@ pub const KINDS: &[Kind] = &[
     until("not-told", "told-again", Finder::Leader, Warning, "TSK-1908"),
     once("not-moving", Error, "TSK-1509", true),
     once("program-too-old", Error, "TSK-1841", true),
+    once("clone-refused", Error, "TSK-1793", true),
     once("clock-warning", Warning, "TSK-1214", false),
     once("final-action-withheld", Warning, "TSK-1903", true),
     once("recover-failed", Warning, "TSK-1305", false),

@@ -1,6 +1,7 @@
 //! Who is alive, who holds a lease, and whether this server may stay.
 
 pub mod alone;
+pub mod boot;
 pub mod distance;
 pub mod election;
 pub mod exchange;

@@ -43,12 +43,11 @@ pub fn with_watchdog(timing: &Timing, timeout: Duration) -> Timing {
 /// # Errors
 /// Why that is not known.
 pub fn reset_by(state: &State, server: &ServerName, until: Option<Timestamp>) -> Result<Timestamp, NoReset> {
-    let timing = state.timing().ok_or_else(|| NoReset::NotKnown(server.clone()))?;
+    let bound = state.lease_bound(server).ok_or_else(|| NoReset::NotKnown(server.clone()))?;
     let presence = state.presence(server).ok_or_else(|| NoReset::NotKnown(server.clone()))?;
-    let timeout = presence.watchdog.ok_or_else(|| NoReset::NoWatchdog(server.clone()))?;
+    presence.watchdog.ok_or_else(|| NoReset::NoWatchdog(server.clone()))?;
     let until = until.ok_or_else(|| NoReset::StillGranted(server.clone()))?;
-    let timing = with_watchdog(&timing, timeout);
-    Ok(until + timing.takeover_wait().saturating_sub(timing.lease))
+    Ok(until + bound.grace())
 }
 
 #[cfg(test)]

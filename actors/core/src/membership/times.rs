@@ -5,7 +5,8 @@
 //! sets, and beats as often as under the faster one (R9).
 //!
 //! Leases are granted by the new times at once, and waited for by the old ones for longer than any of those can last. Were
-//! both to end together, the last long lease would outlast what the next leader waits.
+//! both to end together, the last long lease would outlast what the next leader waits. This memory ends with the node:
+//! from level 11 on, the registry's [lease bounds](crate::registry::lease_bounds) are what a takeover relies on.
 //!
 //! Raft knows from its start only how long a vote is waited for, and how long a silent leader is taken to be one.
 //! Where that is longer than the silence after which a leader is to be replaced now, the old times count until every
@@ -118,7 +119,7 @@ fn goes_by(before: &Timing, now: &Timing, witness: bool) -> bool {
 }
 
 /// The times that were configured before the present ones, while some server runs a node that started with
-/// them and cannot go by the new ones: see the module.
+/// them and cannot go by the new ones: see the module. `apply` uses this: another answer needs a new level.
 #[must_use]
 pub fn not_followed(registry: &State) -> Option<Timing> {
     let witness = registry.servers.values().any(|server| !server.config.value.role.runs_groups());
@@ -130,7 +131,8 @@ pub fn not_followed(registry: &State) -> Option<Timing> {
     nodes.filter(|presence| presence.up).any(|presence| presence.started <= since).then(|| before.clone())
 }
 
-/// The longest times that may have held before the present ones, whoever has changed them.
+/// The times before the last change, whoever made it: all that a registry below level 11 knows of earlier leases.
+/// `apply` uses this when the level rises to 11.
 #[must_use]
 pub fn before(registry: &State) -> Option<Timing> {
     let now = registry.timing()?;

@@ -21,6 +21,7 @@ mod facts;
 mod fencing;
 mod joining;
 mod keys;
+mod lease_bounds;
 mod leftovers;
 mod levels;
 mod mirror;
@@ -71,9 +72,11 @@ fn check_and_apply(state: &mut State, proposal: &Proposal) -> Result<Reply, Refu
         let kept = Reply::Applied { revision: state.revision, raft_id: None };
         return if state.parts.add(*of, *number, text) { Ok(kept) } else { Err(Refusal::NotWhole) };
     }
+    let (timing, level) = (state.timing(), state.level());
     let (keys, seen) = (Vec::new(), BTreeSet::new());
     let mut change = Change { state, at: proposal.at, keys, seen, raft_id: None };
     change.perform(proposal)?;
+    change.carry_lease_bounds(timing, level);
     let Change { keys, raft_id, .. } = change;
     state.revision = state.revision.next();
     let revision = state.revision;
@@ -133,6 +136,10 @@ impl Change<'_> {
                 if self.state.sets_detect() {
                     self.state.knob = Some(self.renewed(setting.clone(), Key::Knob, |s| s.knob.as_ref()));
                 }
+                Ok(())
+            }
+            Command::ExpireLeaseBounds { servers } => {
+                self.expire_lease_bounds(servers);
                 Ok(())
             }
             Command::ServerStarted { server, incarnation, boot } => {

@@ -160,13 +160,18 @@ pub enum Command {
         /// To what, and why.
         setting: Setting,
     },
+    /// The leader has waited out the leases that were granted under earlier times (R9). Needs level 11 of the registry.
+    ExpireLeaseBounds {
+        /// For each server, the revision of the bound that was waited out.
+        servers: BTreeMap<ServerName, Revision>,
+    },
     /// A node has started and will ask for a lease (R5).
     ServerStarted {
         /// Which server.
         server: ServerName,
         /// Its new incarnation; above all before.
         incarnation: Incarnation,
-        /// The machine's boot. A new one proves that nothing of before runs.
+        /// The machine's boot. A new one releases what the server owned: see [`boot`](crate::membership::boot).
         boot: BootId,
     },
     /// The leader judged an incarnation lost: its lease has provably ended (R4, R5).
@@ -574,6 +579,9 @@ impl fmt::Display for Command {
             Self::Keys { command } => command.fmt(f),
             Self::Password { command } => command.fmt(f),
             Self::SetKnob { setting } => setting.fmt(f),
+            Self::ExpireLeaseBounds { .. } => {
+                f.write_str("leases granted under earlier timeouts have expired")
+            }
             Self::ServerStarted { server, incarnation, .. } => {
                 write!(f, "server {server} started as incarnation {incarnation}")
             }

@@ -170,7 +170,9 @@ fn of_command(command: &Command) -> Level {
         Command::Keys { .. } => Level::SHARED,
         Command::Password { .. } => Level::CREDENTIALS,
         Command::SetKnob { .. } => Level::KNOB,
+        Command::ExpireLeaseBounds { .. } => Level::INCARNATIONS,
         Command::Leftovers { .. } => Level::INCARNATIONS,
+        Command::Claim { command: super::claims::ClaimCommand::Pin { .. } } => Level::INCARNATIONS,
         Command::Claim { .. } => Level::SHARED,
         Command::Volume { command, .. } => of_volume(command),
     }

@@ -17,6 +17,7 @@ pub mod fencing;
 pub mod item;
 pub mod key;
 pub mod keys;
+pub mod lease_bounds;
 pub mod leftovers;
 pub mod level;
 pub mod mirror;

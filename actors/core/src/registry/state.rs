@@ -16,6 +16,7 @@ use super::{
     answered::Answered,
     claims::Claims,
     fencing::{Fencing, TieBreakNote},
+    lease_bounds::EarlierBound,
     level::{Level, Spoken},
     mirror::Volume,
     parts::Parts,
@@ -117,6 +118,9 @@ pub struct State {
     /// What the cluster has set `detect` to last; it counts while that is its own to set. Needs level 10.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub knob: Option<Item<Setting>>,
+    /// What earlier times allow each server that is up, where the present ones allow less. Needs level 11.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub lease_bounds: BTreeMap<ServerName, EarlierBound>,
     /// Join tokens that were issued, by id.
     pub tokens: BTreeMap<String, Item<Token>>,
     /// The highest Raft id that was ever given out.

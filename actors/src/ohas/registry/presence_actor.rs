@@ -12,12 +12,15 @@ use std::{
 
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tasuki_core::{
-    ids::{Incarnation, ServerName},
+    ids::{Incarnation, Revision, ServerName},
     leaving::{self, Farewell, Leave},
-    membership::view::PeerView,
+    membership::{
+        boot::{self, NewBoot},
+        view::PeerView,
+    },
     planted::{self, Planted},
     registry::{
-        Author, Command, Level, State as Registry,
+        Author, Command, Key, Level, Refusal, State as Registry,
         state::{AfterStop, Presence, ServerMode},
     },
     time::{Timestamp, WallTime},
@@ -26,7 +29,7 @@ use tasuki_core::{
 use crate::{
     context::Context,
     follow::Follow,
-    ohas::sync::lease_actor::LeaseMsg,
+    ohas::sync::{lease_actor::LeaseMsg, lease_call},
     propose::propose,
     said::{RaftStatus, RegistryError},
     supervise::Slot,
@@ -41,6 +44,8 @@ pub enum PresenceMsg {
     Presented(Incarnation, Result<(), RegistryError>),
     /// The proposal that reports the watchdog or the leftovers has ended, with success or not.
     Told,
+    /// The leader was asked for admission a heartbeat interval ago.
+    AskAgain,
     /// Stop this server, with or without a quorum.
     Leave(AfterStop),
 }
@@ -53,6 +58,11 @@ pub struct State {
     context: Arc<Context>,
     lease: Slot<LeaseMsg>,
     presenting: bool,
+    /// What the leader was asked last to admit.
+    asked: Option<NewBoot>,
+    asking: bool,
+    /// The revision of this server's presence that the leader has called outdated.
+    outdated: Option<Revision>,
     telling: bool,
     leaving: bool,
     /// What the guard was told of the end that is coming.
@@ -99,6 +109,9 @@ impl Actor for PresenceActor {
             context,
             lease,
             presenting: false,
+            asked: None,
+            asking: false,
+            outdated: None,
             telling: false,
             leaving: false,
             wish: None,
@@ -132,11 +145,16 @@ impl Actor for PresenceActor {
                             format!("started as incarnation {incarnation}"),
                         );
                     }
+                    Err(RegistryError::Refused(Refusal::MovedOn { then, .. })) => state.outdated = Some(then),
                     Err(error) => tracing::info!(%error, "not presented yet; trying again"),
                 }
                 state.look(&me);
             }
             PresenceMsg::Told => state.telling = false,
+            PresenceMsg::AskAgain => {
+                state.asking = false;
+                state.look(&me);
+            }
             PresenceMsg::Leave(after) => state.leave(Farewell::Away(after)),
         }
         Ok(())
@@ -152,8 +170,7 @@ impl State {
         for (server, (incarnation, at)) in &self.began {
             let is_new = before.get(server).is_none_or(|(before, _)| before != incarnation);
             if leads && is_new && own.disagrees(*at) {
-                let text = format!("TSK-1214: the clock of {server} says {at}, and that of the leader {own}");
-                self.context.tell("clock-warning", format!("server/{server}"), text);
+                self.warn_of_clock(server, *at, own);
             }
         }
     }
@@ -171,7 +188,7 @@ impl State {
             return;
         }
         if mine.0 == 0 {
-            self.present(me, &presence);
+            self.present(me, &registry, &presence);
             return;
         }
         if presence.incarnation < mine {
@@ -283,20 +300,62 @@ impl State {
     }
 
     /// R5: a lease is granted only to an incarnation that the registry knows.
-    fn present(&mut self, me: &ActorRef<PresenceMsg>, presence: &Presence) {
-        if self.presenting {
+    fn present(&mut self, me: &ActorRef<PresenceMsg>, registry: &Registry, presence: &Presence) {
+        let (server, boot) = (self.context.me().clone(), self.context.boot.clone());
+        let key = Key::Presence(server.clone());
+        let revision = registry.revision_of(&key);
+        if self.presenting || self.outdated == Some(revision) {
+            return;
+        }
+        if let Some(admitted) = self.asked.take_if(|asked| boot::is_admitted(registry, &server, asked)) {
+            self.presenting = true;
+            self.compare_with_leader(registry);
+            let _ = me.cast(PresenceMsg::Presented(admitted.incarnation, Ok(())));
+            return;
+        }
+        let incarnation = self.context.options.incarnation.max(presence.incarnation.next());
+        if boot::needs_admission(registry, &server, &boot) {
+            self.ask_for_admission(me, NewBoot { incarnation, boot });
             return;
         }
         self.presenting = true;
-        let incarnation = self.context.options.incarnation.max(presence.incarnation.next());
-        let server = self.context.me().clone();
-        let command =
-            Command::ServerStarted { server: server.clone(), incarnation, boot: self.context.boot.clone() };
+        // R12: a clone's copy of the registry may be from a time when its server was down.
+        let read = vec![(key, revision)];
+        let command = Command::ServerStarted { server: server.clone(), incarnation, boot };
         let (context, me) = (self.context.clone(), me.clone());
         tokio::spawn(async move {
-            let outcome = propose(&context, Author::Server(server), command, None, Vec::new()).await;
+            let outcome = propose(&context, Author::Server(server), command, None, read).await;
             let _ = me.cast(PresenceMsg::Presented(incarnation, outcome.map(|_| ())));
         });
+    }
+
+    fn ask_for_admission(&mut self, me: &ActorRef<PresenceMsg>, new: NewBoot) {
+        if std::mem::replace(&mut self.asking, true) {
+            return;
+        }
+        if self.asked.replace(new.clone()).is_none() {
+            let text = "has a new boot id: it joins when the lease of the previous boot has run out";
+            self.context.tell("server-waits", format!("server/{}", self.context.me()), text);
+        }
+        let (context, lease, me) = (self.context.clone(), self.lease.clone(), me.clone());
+        tokio::spawn(async move {
+            lease_call::ask_for_admission(&context, &lease, new).await;
+            tokio::time::sleep(context.timing().beat).await;
+            let _ = me.cast(PresenceMsg::AskAgain); // the actor may have ended
+        });
+    }
+
+    /// An admission carries the leader's time, so this server is the one that can compare the two clocks.
+    fn compare_with_leader(&self, registry: &Registry) {
+        let (server, own) = (self.context.me(), self.context.ports.clock.wall());
+        if let Some((_, at)) = began(registry).get(server).filter(|(_, at)| own.disagrees(*at)) {
+            self.warn_of_clock(server, own, *at);
+        }
+    }
+
+    fn warn_of_clock(&self, server: &ServerName, its: WallTime, leader: WallTime) {
+        let text = format!("TSK-1214: the clock of {server} says {its}, and that of the leader {leader}");
+        self.context.tell("clock-warning", format!("server/{server}"), text);
     }
 
     fn leave(&mut self, farewell: Farewell) {

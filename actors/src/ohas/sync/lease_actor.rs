@@ -20,6 +20,7 @@ use ractor::{Actor, ActorProcessingErr, ActorRef, RpcReplyPort};
 use tasuki_core::{
     ids::{Incarnation, NetworkName, ServerName, Term},
     membership::{
+        boot::{self, NewBoot},
         fencing::Fences,
         hang::Watched,
         knob::Knob,
@@ -32,7 +33,7 @@ use tasuki_core::{
         view::{GossipState, PeerView},
     },
     planted::{self, Planted},
-    registry::{Level, State as Registry},
+    registry::{Command, Level, State as Registry},
     time::Timestamp,
     timing::Timing,
 };
@@ -72,6 +73,8 @@ pub enum LeaseMsg {
     Youngest(Term, Timestamp),
     /// A server says that nothing runs any more of what it started before this incarnation (R21).
     Stopped(ServerName, Incarnation),
+    /// A node asks for the place of a server that is up on another boot (R5).
+    Booted(ServerName, NewBoot),
     /// What became of a judgement.
     Judged(ServerName, Result<(), RegistryError>),
     /// Until when a server may hold a lease that is granted nothing more by this one; `None` otherwise.
@@ -201,11 +204,14 @@ impl Actor for LeaseActor {
             }
             LeaseMsg::Call(server, request, reply) => {
                 let grant = state.asked_event(server, request).and_then(|event| {
-                    let actions = state.grantor.on(event, state.context.ports.clock.now());
-                    actions.into_iter().find_map(|action| match action {
-                        GrantorAction::Grant { grant, .. } => Some(grant),
-                        _ => None,
-                    })
+                    let mut granted = None;
+                    for action in state.grantor.on(event, state.context.ports.clock.now()) {
+                        match action {
+                            GrantorAction::Grant { grant, .. } => granted = Some(grant),
+                            other => state.perform(&me, other),
+                        }
+                    }
+                    granted
                 });
                 let _ = reply.send(grant); // whoever asked may have gone
             }
@@ -226,6 +232,12 @@ impl Actor for LeaseActor {
             }
             LeaseMsg::Stopped(server, before) => {
                 state.lead(&me, GrantorEvent::Stopped { server, before });
+            }
+            LeaseMsg::Booted(server, new) => {
+                // The node that asks may have read an old registry.
+                if boot::needs_admission(&state.context.state(), &server, &new.boot) {
+                    state.lead(&me, GrantorEvent::Booted { server, new });
+                }
             }
             LeaseMsg::Judged(server, outcome) => match outcome {
                 Ok(()) => {}
@@ -304,7 +316,9 @@ impl State {
         let registry = self.context.state();
         let (configured, now) = (self.context.timing(), self.context.ports.clock.now());
         self.times.set(&configured, now);
-        let earlier = times::before(&registry);
+        self.grantor.set_bounds(&registry, now);
+        let has_bounds = registry.level() >= Level::INCARNATIONS && !planted::is(Planted::ForgetsLongestWait);
+        let earlier = if has_bounds { None } else { times::before(&registry) };
         if std::mem::replace(&mut self.earlier, earlier.clone()) != earlier {
             earlier.into_iter().for_each(|before| self.times.wait_for(before, now));
         }
@@ -418,27 +432,36 @@ impl State {
     fn lead(&mut self, me: &ActorRef<LeaseMsg>, event: GrantorEvent) {
         let now = self.context.ports.clock.now();
         for action in self.grantor.on(event, now) {
-            match action {
-                GrantorAction::Grant { to, grant } if to == *self.context.me() => {
-                    let _ = me.cast(LeaseMsg::Granted(grant));
+            self.perform(me, action);
+        }
+    }
+
+    fn perform(&mut self, me: &ActorRef<LeaseMsg>, action: GrantorAction) {
+        match action {
+            GrantorAction::Grant { to, grant } if to == *self.context.me() => {
+                let _ = me.cast(LeaseMsg::Granted(grant));
+            }
+            GrantorAction::Grant { to, grant } => {
+                let Some((_, path)) = self.asked.get(&to) else { return };
+                if self.context.state().level() >= Level::KNOB {
+                    self.exchanged((to.clone(), path.clone()));
+                    self.links.renew(&(to, path.clone()), grant);
+                } else {
+                    send_over(&self.context, &to, path, &LinkMessage::Granted(grant));
                 }
-                GrantorAction::Grant { to, grant } => {
-                    let Some((_, path)) = self.asked.get(&to) else { continue };
-                    if self.context.state().level() >= Level::KNOB {
-                        self.exchanged((to.clone(), path.clone()));
-                        self.links.renew(&(to, path.clone()), grant);
-                    } else {
-                        send_over(&self.context, &to, path, &LinkMessage::Granted(grant));
-                    }
-                }
-                GrantorAction::Judge { server, incarnation, silent } => {
-                    self.judge(me, server, incarnation, silent);
-                }
-                // Nobody fences itself. Another leader will, when it comes to that.
-                GrantorAction::Fence { server, .. } if server == *self.context.me() => {}
-                GrantorAction::Fence { server, incarnation, silent } => {
-                    self.request_fence(me, server, incarnation, silent);
-                }
+            }
+            GrantorAction::Judge { server, incarnation, silent } => {
+                self.judge(me, server, incarnation, silent);
+            }
+            // Nobody fences itself. Another leader will, when it comes to that.
+            GrantorAction::Fence { server, .. } if server == *self.context.me() => {}
+            GrantorAction::Fence { server, incarnation, silent } => {
+                self.request_fence(me, server, incarnation, silent);
+            }
+            GrantorAction::Admit { server, old, new } => self.admit(server, old, new),
+            GrantorAction::ReportClone { server, boot } => self.report_clone(&server, &boot),
+            GrantorAction::ExpireBounds(servers) => {
+                self.propose_and_forget(Command::ExpireLeaseBounds { servers }, Vec::new());
             }
         }
     }

@@ -1,9 +1,10 @@
 //! A lease that is asked for by a call: for a server whose datagrams do not reach the leader, or which
 //! the leader's do not reach. The holder counts from its own sending (R1), so a slower way does no harm.
 //!
-//! The other call is a new leader's, which need not wait for leases that have ended before it (R2a).
+//! The second call is a new leader's, which need not wait for leases that have ended before it (R2a). With the third, a
+//! node asks to replace an incarnation of another boot (R5).
 //!
-//! Both travel as what is proposed to the leader does. An older leader refuses it as a word that it does
+//! All travel as what is proposed to the leader does. An older leader refuses it as a word that it does
 //! not know, and the lease ends as if there were no second way.
 
 use std::{
@@ -17,7 +18,10 @@ use ractor::rpc::CallResult;
 use serde::{Deserialize, Serialize};
 use tasuki_core::{
     ids::{RaftId, ServerName, Term},
-    membership::lease::{Grant, Request, answers},
+    membership::{
+        boot::NewBoot,
+        lease::{Grant, Request, answers},
+    },
     time::Timestamp,
 };
 use tokio::task::JoinSet;
@@ -44,6 +48,8 @@ enum Call {
         /// In which the caller leads.
         term: Term,
     },
+    /// Admit the caller when the lease of its server has run out (R5).
+    Booted(NewBoot),
 }
 
 /// What a peer asks.
@@ -52,6 +58,8 @@ pub enum Asked {
     Lease(ServerName, Request),
     /// A new leader, for what was before it.
     Answered(Term),
+    /// A node of a new boot, for the place of its server.
+    Booted(NewBoot),
 }
 
 /// R2a: when the last round of a leader before this one can have been sent, as a quorum of the voters says. Those of
@@ -82,16 +90,29 @@ pub async fn youngest(context: Arc<Context>, term: Term, limit: Duration) -> Opt
 
 /// Asks whoever leads; `None` when no grant came of it.
 pub async fn ask(context: Arc<Context>, request: Request, limit: Duration) -> Option<Grant> {
+    let call = Call::Lease { server: context.me().clone(), request };
+    serde_json::from_slice(&call_leader(&context, &call, limit).await?).ok()?
+}
+
+/// Asks the leader to admit this node. The registry shows the outcome.
+pub async fn ask_for_admission(context: &Context, lease: &Slot<LeaseMsg>, new: NewBoot) {
+    if context.raft_status.borrow().leader.as_ref() == Some(context.me()) {
+        lease.cast(LeaseMsg::Booted(context.me().clone(), new));
+    } else {
+        call_leader(context, &Call::Booted(new), context.timing().lease).await;
+    }
+}
+
+async fn call_leader(context: &Context, call: &Call, limit: Duration) -> Option<Bytes> {
     let address = {
         let raft = context.raft.borrow().clone()?;
         let leader = context.raft_status.borrow().leader.clone()?;
         let (id, ..) = raft.members().into_iter().find(|(_, member, _)| member.server == leader)?;
         raft.member(id)?
     };
-    let body = serde_json::to_vec(&Call::Lease { server: context.me().clone(), request }).ok()?;
+    let body = serde_json::to_vec(call).ok()?;
     let answer = context.ports.peers.call(&address, PeerMethod::Propose, Bytes::from(body), limit).await;
-    let answer = answer.inspect_err(|error| tracing::debug!(%error, "no lease by a call either")).ok()?;
-    serde_json::from_slice(&answer).ok()?
+    answer.inspect_err(|error| tracing::debug!(%error, "the leader did not answer a lease call")).ok()
 }
 
 /// How long the answer may take.
@@ -105,6 +126,7 @@ pub fn read(method: PeerMethod, body: &[u8]) -> Option<Asked> {
     Some(match serde_json::from_slice(body).ok()? {
         Call::Lease { server, request } => Asked::Lease(server, request),
         Call::Answered { term } => Asked::Answered(term),
+        Call::Booted(new) => Asked::Booted(new),
     })
 }
 

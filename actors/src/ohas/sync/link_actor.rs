@@ -23,7 +23,7 @@ use tasuki_core::{
     timing::Timing,
 };
 
-use super::links::{Echo, LinkMessage, LinkMsg, Links, PathKey};
+use super::links::{Echo, LinkMessage, LinkMsg, Links, PathKey, stopped_before};
 use crate::{context::Context, ohas::registry::raft_node::RaftNode};
 
 /// The path of this name.
@@ -174,7 +174,7 @@ impl State {
         let echo = self.heard.map(|(seq, at)| Echo { seq, held: held(at) });
         let seq = self.next;
         let beat = if HeartbeatPath::is_evidence_only(&self.key.1) {
-            LinkMessage::Aside { seq, echo, stopped_before: self.context.stopped_before }
+            LinkMessage::Aside { seq, echo, stopped_before: stopped_before(&self.context) }
         } else {
             let standing = self.context.raft.borrow().as_ref().map(RaftNode::standing).unwrap_or_default();
             match grant {

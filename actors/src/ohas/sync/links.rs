@@ -18,6 +18,7 @@ use tasuki_core::{
         lease::{Grant, Request, roll::Call},
         view::{GossipState, PathView, PeerView},
     },
+    planted::{self, Planted},
     time::Timestamp,
     timing::Timing,
 };
@@ -337,6 +338,15 @@ fn of<'a, T>(
 ) -> impl Iterator<Item = (&'a PathKey, &'a T)> {
     let first = (server.clone(), NetworkName::from(""));
     all.range(first..).take_while(move |((of, _), _)| of == server)
+}
+
+/// R21: nothing runs any more of this server's incarnations before this one. A guard can vouch only for its own boot:
+/// this machine may be a clone (R5).
+pub(super) fn stopped_before(context: &Context) -> Option<Incarnation> {
+    let registry = context.registry.borrow();
+    let known =
+        registry.presence(context.me()).is_some_and(|presence| presence.boot.as_ref() == Some(&context.boot));
+    context.stopped_before.filter(|_| known || planted::is(Planted::BootProvesStop))
 }
 
 /// The first network on which a server is heard.

@@ -306,7 +306,7 @@ impl State {
             number,
             incarnation: self.context.options.incarnation,
             seq: self.seq,
-            stopped: self.context.stopped_before == Some(self.context.options.incarnation)
+            stopped: super::links::stopped_before(&self.context) == Some(self.context.options.incarnation)
                 && self.context.lease.borrow().is_none(),
             evicts: evicted(&self.context, now),
         };

@@ -5,11 +5,12 @@ use std::{
     time::Duration,
 };
 
-use super::{Grant, Request};
+use super::{Grant, Request, bounds::Bounds};
 use crate::{
-    ids::{Incarnation, ServerName, Term},
-    membership::{fencing::Fences, knob::Late, times::Present},
+    ids::{BootId, Incarnation, Revision, ServerName, Term},
+    membership::{boot::NewBoot, fencing::Fences, knob::Late, times::Present},
     planted::{self, Planted},
+    registry::{State, lease_bounds::LeaseBound},
     time::Timestamp,
     timing::Timing,
 };
@@ -51,6 +52,14 @@ pub enum GrantorEvent {
         /// Its present incarnation.
         before: Incarnation,
     },
+    /// A node asks for the place of a server that the registry has up on another boot (R5). It repeats that until
+    /// it is admitted.
+    Booted {
+        /// Which server.
+        server: ServerName,
+        /// The node that asks.
+        new: NewBoot,
+    },
     /// R2a: no round of a leader before this one was sent after that, as a quorum of the voters says.
     Youngest(Timestamp),
     /// Time to look for servers whose lease has ended.
@@ -90,6 +99,25 @@ pub enum GrantorAction {
         /// How long it has sent no request that could be granted.
         silent: Duration,
     },
+    /// Propose that the server has started on a new boot: the lease of the old incarnation has run out, and it is
+    /// granted nothing from here on (R4, R5). Repeated until the registry has another incarnation.
+    Admit {
+        /// Which server.
+        server: ServerName,
+        /// The incarnation that has ended.
+        old: Incarnation,
+        /// Its successor.
+        new: NewBoot,
+    },
+    /// Raise an alert: the server still asks for its lease, so this boot is another machine's.
+    ReportClone {
+        /// Which server.
+        server: ServerName,
+        /// The clone's boot id.
+        boot: BootId,
+    },
+    /// Propose that these lease bounds have expired (R9).
+    ExpireBounds(BTreeMap<ServerName, Revision>),
 }
 
 /// The leases that a leader has given out.
@@ -100,6 +128,7 @@ pub enum GrantorAction {
 #[derive(Clone, Debug)]
 pub struct Grantor {
     times: Present,
+    bounds: Bounds,
     members: BTreeMap<ServerName, Incarnation>,
     fences: Fences,
     silent: BTreeSet<ServerName>,
@@ -131,6 +160,28 @@ struct Slot {
     applied: u64,
     /// It has been judged: granted nothing more.
     judged: Option<Judged>,
+    /// The node of another boot that asked last for this server's place.
+    successor: Option<Successor>,
+    /// When the admission of a successor was proposed last. Nothing is granted after the first time.
+    admitted: Option<Timestamp>,
+}
+
+#[derive(Clone, Debug)]
+struct Successor {
+    new: NewBoot,
+    /// When this boot asked first.
+    since: Timestamp,
+    /// The old incarnation was heard long after that.
+    is_clone: bool,
+}
+
+impl Slot {
+    /// The successor that is admitted when the lease has run out. A clone's boot proves nothing, so its original is
+    /// declared dead, or fenced, like any other server.
+    fn rebooted(&self) -> Option<&NewBoot> {
+        let successor = self.successor.as_ref().filter(|successor| !successor.is_clone);
+        successor.map(|successor| &successor.new).filter(|new| new.incarnation > self.incarnation)
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -147,6 +198,7 @@ impl Grantor {
     pub fn new(timing: Timing) -> Self {
         Self {
             times: Present::settled(timing),
+            bounds: Bounds::default(),
             members: BTreeMap::new(),
             fences: Fences::default(),
             silent: BTreeSet::new(),
@@ -163,6 +215,11 @@ impl Grantor {
         let slots = self.leading.iter_mut().flat_map(|leading| leading.table.values_mut());
         slots.filter(|slot| slot.heard.is_none()).for_each(|slot| slot.until = slot.until + longer);
         self.times = times;
+    }
+
+    /// Takes the lease bounds from the registry: before [`GrantorEvent::Elected`], and after each change.
+    pub fn set_bounds(&mut self, registry: &State, now: Timestamp) {
+        self.bounds.follow(registry, now);
     }
 
     /// The latest renewal since this was asked last.
@@ -206,6 +263,7 @@ impl Grantor {
             GrantorEvent::Elected(term) => {
                 if self.term() != Some(term) {
                     self.leading = Some(Leading { term, born: now, confirmed: None, table: BTreeMap::new() });
+                    self.bounds.elected(now);
                     self.fill_table(now);
                 }
             }
@@ -226,11 +284,15 @@ impl Grantor {
             GrantorEvent::Silent(silent) => self.silent = silent,
             GrantorEvent::Committed(index) => self.remember_commit(index, now),
             GrantorEvent::Asked { server, request, last_log } => {
-                return self.asked(server, &request, last_log, now).into_iter().collect();
+                let clone = self.find_clone(&server, &request, now);
+                return clone.into_iter().chain(self.asked(server, &request, last_log, now)).collect();
             }
+            GrantorEvent::Booted { server, new } => self.booted(&server, new, now),
             GrantorEvent::Stopped { server, before } => return self.stopped(server, before, now),
             GrantorEvent::Youngest(sent) => self.wait_no_longer(sent),
-            GrantorEvent::Tick => return self.judge(now),
+            GrantorEvent::Tick => {
+                return self.judge(now).into_iter().chain(self.expire_bounds(now)).collect();
+            }
             GrantorEvent::JudgementRefused(server) => self.set_judged(&server, None),
             // It may still be committed, so the grants stay withheld.
             GrantorEvent::JudgementUnclear(server) => self.set_judged(&server, Some(Judged::Unclear)),
@@ -240,7 +302,7 @@ impl Grantor {
 
     /// R2: a server that enters the table, heard or not, may hold a full lease from this moment.
     fn fill_table(&mut self, now: Timestamp) {
-        let lease = self.times.waited.lease;
+        let waited = LeaseBound::of(&self.times.waited);
         let Some(leading) = &mut self.leading else { return };
         leading.table.retain(|server, _| self.members.contains_key(server));
         for (server, incarnation) in &self.members {
@@ -248,6 +310,7 @@ impl Grantor {
             if !known {
                 // A new life of a server that was in the table: the old one's lease still counts.
                 let old = leading.table.get(server).map_or(now, |slot| slot.until);
+                let lease = self.bounds.of(server, waited).lease;
                 let until = if planted::is(Planted::EmptyTable) { old } else { old.max(now + lease) };
                 let (incarnation, entered) = (*incarnation, now);
                 let slot = Slot {
@@ -258,6 +321,8 @@ impl Grantor {
                     counted: None,
                     applied: 0,
                     judged: None,
+                    successor: None,
+                    admitted: None,
                 };
                 leading.table.insert(server.clone(), slot);
             }
@@ -266,11 +331,11 @@ impl Grantor {
 
     /// Who was in the table from the start, and was granted nothing since, has a lease of an older leader.
     fn wait_no_longer(&mut self, sent: Timestamp) {
-        let lease = self.times.waited.lease;
+        let waited = LeaseBound::of(&self.times.waited);
         let Some(leading) = &mut self.leading else { return };
-        for slot in leading.table.values_mut() {
+        for (server, slot) in &mut leading.table {
             if slot.entered == leading.born && slot.heard.is_none() {
-                slot.until = slot.until.min(sent + lease);
+                slot.until = slot.until.min(sent + self.bounds.of(server, waited).lease);
             }
         }
     }
@@ -282,14 +347,14 @@ impl Grantor {
         last_log: u64,
         now: Timestamp,
     ) -> Option<GrantorAction> {
-        let lease = self.times.granted;
         let behind = self.is_behind(request.applied, now);
         self.note_late(&server, request, now);
         let leading = self.leading.as_mut()?;
         let slot = leading.table.get_mut(&server)?;
         // R5: only the incarnation that the registry knows. R4: not once it has been judged.
         let other = slot.incarnation != request.incarnation && !planted::is(Planted::AnyIncarnation);
-        if other || slot.judged.is_some() && !planted::is(Planted::NotWithheld) {
+        let withheld = slot.judged.is_some() || slot.admitted.is_some();
+        if other || withheld && !planted::is(Planted::NotWithheld) {
             return None;
         }
         // The same while the registry says that it shall be fenced, whoever asked for that.
@@ -306,11 +371,44 @@ impl Grantor {
             _ if planted::is(Planted::LeaseFromGrant) => Duration::ZERO,
             confirmed => now.since(confirmed),
         };
+        let lease = self.bounds.grant(&server, self.times.granted, now);
         let left = lease.checked_sub(age).filter(|left| !left.is_zero())?;
         slot.until = slot.until.max(now + left);
         (slot.heard, slot.counted) = (Some(now), leading.confirmed);
         let grant = Grant { incarnation: request.incarnation, seq: request.seq, left, barrier: last_log };
         Some(GrantorAction::Grant { to: server, grant })
+    }
+
+    fn booted(&mut self, server: &ServerName, new: NewBoot, now: Timestamp) {
+        let Some(slot) = self.leading.as_mut().and_then(|leading| leading.table.get_mut(server)) else {
+            return;
+        };
+        match &mut slot.successor {
+            Some(known) if known.new.boot == new.boot => known.new = new,
+            other => *other = Some(Successor { new, since: now, is_clone: false }),
+        }
+    }
+
+    /// R5: a machine that has rebooted sends no requests of its old incarnation. Half a lease allows for those that
+    /// were on their way.
+    fn find_clone(
+        &mut self,
+        server: &ServerName,
+        request: &Request,
+        now: Timestamp,
+    ) -> Option<GrantorAction> {
+        let slot = self.leading.as_mut()?.table.get_mut(server)?;
+        let successor = slot.successor.as_mut().filter(|successor| !successor.is_clone)?;
+        let late = now.since(successor.since) > self.times.timing.lease / 2;
+        successor.is_clone = late && request.incarnation == slot.incarnation;
+        let boot = &successor.new.boot;
+        successor.is_clone.then(|| GrantorAction::ReportClone { server: server.clone(), boot: boot.clone() })
+    }
+
+    fn expire_bounds(&mut self, now: Timestamp) -> Option<GrantorAction> {
+        self.leading.as_ref()?;
+        let expired = self.bounds.expired(now);
+        (!expired.is_empty()).then_some(GrantorAction::ExpireBounds(expired))
     }
 
     /// How much later than planned a server asks: a lease counts from a round that is up to two beats old, and the
@@ -338,19 +436,16 @@ impl Grantor {
 
     /// R4, R9: who was granted nothing for the whole takeover wait has stopped by itself. One that has
     /// fencing devices is fenced instead (R36), as soon as its lease has run out and it is silent: a
-    /// node that restarts within its lease is not shot.
+    /// node that restarts within its lease is not shot. Nor is one that has rebooted: it is admitted after the same wait.
     fn judgements(&self) -> impl Iterator<Item = (&ServerName, Timestamp)> {
-        let waited = &self.times.waited;
-        let mut grace = waited.takeover_wait() - waited.lease;
-        if planted::is(Planted::NoBudget) {
-            grace -= waited.guard_budget;
-        }
-        if planted::is(Planted::NoMargin) {
-            grace -= waited.clock_margin;
-        }
         let (fences, table) = (&self.fences, self.leading.iter().flat_map(|leading| &leading.table));
-        table.filter(|(_, slot)| slot.judged != Some(Judged::Proposed)).filter_map(move |(server, slot)| {
-            let due = if !fences.guarded.contains(server) {
+        table.filter_map(move |(server, slot)| {
+            let grace = self.grace(server);
+            let due = if slot.rebooted().is_some() {
+                slot.admitted.map_or(slot.until + grace, |at| at + self.times.timing.lease)
+            } else if slot.judged == Some(Judged::Proposed) {
+                return None;
+            } else if !fences.guarded.contains(server) {
                 slot.until + grace
             } else if fences.suspended || fences.withheld.contains(server) {
                 return None;
@@ -366,12 +461,30 @@ impl Grantor {
         })
     }
 
+    /// How long a server may still act after the end of its lease.
+    fn grace(&self, server: &ServerName) -> Duration {
+        let bound = self.bounds.of(server, LeaseBound::of(&self.times.waited));
+        let mut grace = bound.grace();
+        if planted::is(Planted::NoBudget) {
+            grace = grace.saturating_sub(self.times.waited.guard_budget);
+        }
+        if planted::is(Planted::NoMargin) {
+            grace = grace.saturating_sub(bound.margin);
+        }
+        grace
+    }
+
     fn judge(&mut self, now: Timestamp) -> Vec<GrantorAction> {
         let due = self.judgements().filter(|(_, due)| now >= *due);
         let due: BTreeSet<ServerName> = due.map(|(server, _)| server.clone()).collect();
         let Some(leading) = &mut self.leading else { return Vec::new() };
         let mut judged = Vec::new();
         for (server, slot) in leading.table.iter_mut().filter(|(server, _)| due.contains(*server)) {
+            if let Some(new) = slot.rebooted().cloned() {
+                slot.admitted = Some(now);
+                judged.push(GrantorAction::Admit { server: server.clone(), old: slot.incarnation, new });
+                continue;
+            }
             let guarded = self.fences.guarded.contains(server);
             slot.judged = Some(Judged::Proposed); // in the same step: withheld before it is proposed
             let (server, incarnation) = (server.clone(), slot.incarnation);

@@ -12,6 +12,7 @@
 //! between: `r + left` is never after `c + lease`.
 
 pub mod answers;
+pub mod bounds;
 mod grantor;
 mod holder;
 pub mod roll;

@@ -10,8 +10,8 @@ use std::{
 
 use super::*;
 use crate::{
-    ids::{ServerName, Term},
-    membership::fencing::Fences,
+    ids::{BootId, ServerName, Term},
+    membership::{boot::NewBoot, fencing::Fences},
     time::Timestamp,
     timing::Timing,
 };
@@ -494,4 +494,49 @@ fn r2a_a_new_leader_waits_for_no_longer_than_its_voters_say() {
     grantor.on(GrantorEvent::Youngest(ms(800)), ms(1010));
     assert!(!judged(&mut grantor, ms(800) + wait), "it has a lease of this leader");
     assert!(judged(&mut grantor, ms(1001) + wait), "which ends with the round that a quorum answered");
+}
+
+/// kiki has fencing devices or not, and was granted a lease at 0 ms. At 100 ms a node of another boot asks for its place.
+fn with_a_new_boot(fenced: bool) -> (Grantor, NewBoot) {
+    let mut grantor = leading(0);
+    let guarded: BTreeSet<ServerName> = fenced.then(|| KIKI.into()).into_iter().collect();
+    let fences = Fences { taking_part: guarded.clone(), guarded: guarded.clone(), ..Fences::default() };
+    grantor.on(GrantorEvent::Fences(fences), ms(0));
+    grantor.on(GrantorEvent::Silent(guarded), ms(0));
+    confirm(&mut grantor, 0, 0);
+    ask(&mut grantor, request(1, 1), 0).unwrap();
+    let new = NewBoot { incarnation: Incarnation(2), boot: BootId::new("new") };
+    grantor.on(GrantorEvent::Booted { server: KIKI.into(), new: new.clone() }, ms(100));
+    (grantor, new)
+}
+
+#[test]
+fn r5_a_rebooted_server_is_admitted_after_the_takeover_wait_and_is_not_fenced() {
+    for fenced in [false, true] {
+        let (mut grantor, new) = with_a_new_boot(fenced);
+        ask(&mut grantor, request(1, 2), 150).unwrap(); // it was on its way
+        let admit = [GrantorAction::Admit { server: KIKI.into(), old: Incarnation(1), new }];
+        assert_eq!(grantor.on(GrantorEvent::Tick, ms(1063)), []);
+        assert_eq!(grantor.on(GrantorEvent::Tick, ms(1064)), admit);
+        assert_eq!(grantor.on(GrantorEvent::Tick, ms(1100)), []);
+        assert_eq!(grantor.on(GrantorEvent::Tick, ms(1864)), admit, "the proposal was lost");
+        confirm(&mut grantor, 1900, 1900);
+        assert_eq!(ask(&mut grantor, request(1, 3), 1900), None, "R4");
+    }
+}
+
+#[test]
+fn r5_a_clone_is_reported_once_and_its_boot_never_stands_in_for_a_fence() {
+    let (mut grantor, new) = with_a_new_boot(true);
+    let mut others = Vec::new();
+    for at in (200..5000).step_by(100) {
+        confirm(&mut grantor, at, at);
+        grantor.on(GrantorEvent::Booted { server: KIKI.into(), new: new.clone() }, ms(at));
+        let asked = GrantorEvent::Asked { server: KIKI.into(), request: request(1, at), last_log: 0 };
+        let mut actions = grantor.on(asked, ms(at));
+        assert!(matches!(actions.pop(), Some(GrantorAction::Grant { .. })), "the original keeps its lease");
+        others.extend(actions.into_iter().chain(grantor.on(GrantorEvent::Tick, ms(at))));
+    }
+    assert_eq!(others, [GrantorAction::ReportClone { server: KIKI.into(), boot: new.boot }]);
+    assert!(matches!(grantor.on(GrantorEvent::Tick, ms(9000))[..], [GrantorAction::Fence { .. }]));
 }

@@ -33,7 +33,7 @@ impl Change<'_> {
                 current: presence.incarnation,
             });
         }
-        // R5: only a new boot proves that what ran before has stopped.
+        // R5: a new boot means that what ran before has stopped. From level 11 on, the leader has waited for that.
         let rebooted = presence.boot.as_ref().is_some_and(|before| before != boot);
         let anew = rebooted || !presence.up;
         // Who stopped in order said so itself.
@@ -41,6 +41,7 @@ impl Change<'_> {
         let after_loss = lost && self.state.level() >= Level::SET_ASIDE;
         let alone = !self.state.servers.keys().any(|other| other != server && self.is_up(other));
         let now = self.state.revision.next();
+        let inherited = self.state.lease_bound(server).filter(|_| !anew);
         self.change_presence(server, |p| {
             p.incarnation = incarnation;
             p.started = now;
@@ -52,6 +53,7 @@ impl Change<'_> {
             p.speaks = None; // it may be another version
             p.after_loss = after_loss;
         });
+        self.restart_lease_bound(server, inherited);
         self.claims_end(server); // their connections ended with the node before
         self.fencing_of_returned(server, rebooted);
         if rebooted {
@@ -149,6 +151,7 @@ impl Change<'_> {
             p.up = false;
             p.down_because = Some(why);
         });
+        self.state.lease_bounds.remove(server);
         self.fencing_is_moot(server);
         self.claims_end(server);
         self.vacate_all_of(server, vacate);
@@ -174,7 +177,7 @@ impl Change<'_> {
         }
     }
 
-    fn is_up(&self, server: &ServerName) -> bool {
+    pub(super) fn is_up(&self, server: &ServerName) -> bool {
         self.state.presence(server).is_some_and(|presence| presence.up)
     }
 

@@ -40,6 +40,7 @@ mod fencing;
 mod instances;
 mod joining;
 mod keys;
+mod lease_bounds;
 mod leftovers;
 mod levels;
 mod monitors;

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use ractor::ActorRef;
 use tasuki_core::{
-    ids::{Incarnation, ServerName},
-    membership::fencing::is_guarded,
+    ids::{BootId, Incarnation, Revision, ServerName},
+    membership::{boot::NewBoot, fencing::is_guarded},
     reason::Reason,
     registry::{Author, Command, Key},
 };
@@ -53,6 +53,35 @@ impl State {
             Command::ServerGone { server: server.clone(), incarnation }
         };
         self.propose_end(me, server, command, Reason::LeaseRanOut { silent });
+    }
+
+    /// R5: the server has rebooted, and the lease of its `old` incarnation has run out.
+    pub(super) fn admit(&self, server: ServerName, old: Incarnation, NewBoot { incarnation, boot }: NewBoot) {
+        let (registry, key) = (self.context.state(), Key::Presence(server.clone()));
+        // The registry may be ahead of the grantor.
+        if registry.presence(&server).is_some_and(|presence| presence.incarnation == old) {
+            let read = vec![(key.clone(), registry.revision_of(&key))];
+            self.propose_and_forget(Command::ServerStarted { server, incarnation, boot }, read);
+        }
+    }
+
+    pub(super) fn report_clone(&self, server: &ServerName, boot: &BootId) {
+        let text = format!(
+            "TSK-1793: a clone of {server} was refused: the machine with boot id {boot} asks for its place while \
+             {server} still renews its lease"
+        );
+        self.context.tell("clone-refused", format!("server/{server}"), text);
+    }
+
+    /// For decisions that the grantor repeats until the registry shows them.
+    pub(super) fn propose_and_forget(&self, command: Command, read: Vec<(Key, Revision)>) {
+        let context = self.context.clone();
+        tokio::spawn(async move {
+            let author = Author::Leader(context.me().clone());
+            if let Err(error) = propose(&context, author, command, None, read).await {
+                tracing::debug!(%error, "a decision about leases was not committed");
+            }
+        });
     }
 
     fn propose_end(&self, me: &ActorRef<LeaseMsg>, server: ServerName, command: Command, reason: Reason) {

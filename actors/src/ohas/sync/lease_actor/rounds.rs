@@ -109,6 +109,7 @@ impl State {
     pub(super) fn confirmed(&mut self, me: &ActorRef<LeaseMsg>, sent: Timestamp, term: Term) {
         // R3: the first answered round of a term proves that an entry of it is applied.
         if self.grantor.term() != Some(term) {
+            self.registry_changed(me); // R2: the table begins with the bounds that earlier leaders left
             self.lead(me, GrantorEvent::Elected(term));
             self.knob = Knob::new(self.context.ports.clock.now());
             self.ask_for_the_youngest(me, term);
