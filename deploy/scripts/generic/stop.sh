@@ -1,6 +1,6 @@
 #!/bin/sh
 # Stop script of an exec resource: copy the pair, and put your own work into the two places marked.
-# CLP_EVENT tells how the service had been started here. docs/operations.md lists the environment;
+# CLP_EVENT tells how the service had been started here. docs/deploy.md lists the environment;
 # the exit code decides:
 # 0 is stopped, anything else is a failed stop.
 
