@@ -40,7 +40,7 @@ use crate::{
         peer::{Cuts, GrpcPeers, HeartbeatPaths, PeerSettings, peer_service},
         system::{
             SystemAgent, SystemClock, SystemFencer, SystemGuard, SystemProber, SystemVolumes,
-            SystemWallClock, sync_agent,
+            SystemWallClock, clones, sync_agent,
         },
         web::{self, Web, WebSettings},
     },
@@ -139,6 +139,13 @@ async fn serve(data: &Path, run: &Path, places: Places) -> Result<(), NodeError>
     let bootstrap = load_bootstrap(data)?;
     let mut config = bootstrap.config().clone();
     refuse_witness(&config, &identity)?;
+    // Before the first packet to a peer. A machine that holds a lease is the original, and has no time to lose.
+    if guard.lease_end().is_none() {
+        tokio::select! {
+            () = clones::stay_out_if_clone(identity.server(), own_addresses(&config, &identity)) => {}
+            () = guard.stop_requested() => return Ok(()),
+        }
+    }
     let mut local = LocalRegistry::open(data, identity.server(), wall_now())?;
     let adopted = profile::adopt(data, &identity, &mut local, &mut config).await?;
     let timing = config.settings.timing.clone();
@@ -148,6 +155,7 @@ async fn serve(data: &Path, run: &Path, places: Places) -> Result<(), NodeError>
     let incarnation = next_incarnation(data)?;
     let clock = Arc::new(SystemClock::new().map_err(|e| NodeError::System("the clock", e))?);
     let layout = Layout::open(data, run).map_err(|e| NodeError::System("the run folder", e))?;
+    let jobs = crate::edge::system::jobs::SystemJobs::start(&layout, clock.boot_id(), timing.guard_budget);
     let prober = SystemProber::start(&layout).map_err(|e| NodeError::System("looks", e))?;
     let cuts = Cuts::from_environment();
     cuts.set_configured(&config);
@@ -205,6 +213,7 @@ async fn serve(data: &Path, run: &Path, places: Places) -> Result<(), NodeError>
     };
     let (node, mut ended) =
         tasuki_actors::start_on(options, ports, threads).await.map_err(NodeError::Tree)?;
+    node.set_jobs(Arc::new(jobs));
     agent.disks().connect(identity.server().clone(), node.mirrors());
     volumes.follow(node.watch());
     identity.follow(node.watch());
@@ -246,6 +255,7 @@ async fn serve(data: &Path, run: &Path, places: Places) -> Result<(), NodeError>
     let mut tcp = tokio::spawn(port.clone().serve(listeners));
     let moved = tokio::spawn(follow_addresses(node.clone(), identity.clone(), doors, port));
     let mut uds = places.faces.spawn(serve_uds(local, faces, shutdown.clone()));
+    let defence = places.work.spawn(clones::defend(node.clone(), identity.server().clone(), own));
     let teller = node.clone();
     let tell = move |kind: &str, text: &str| teller.tell(kind, "registry", text);
     let backups = backups::keep_making(data.to_owned(), identity.server().clone(), node.watch(), tell);
@@ -277,6 +287,7 @@ async fn serve(data: &Path, run: &Path, places: Places) -> Result<(), NodeError>
     }
     shutdown.cancel();
     follow.abort();
+    defence.abort();
     backups.abort();
     keys.abort();
     moved.abort();

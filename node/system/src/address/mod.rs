@@ -19,6 +19,7 @@
 //! All functions but the probe and the watch are synchronous and take well below a millisecond,
 //! unless another program keeps the kernel's network configuration locked.
 
+mod clones;
 mod error;
 mod frame;
 mod keep;
@@ -36,6 +37,7 @@ use std::{fs, io, net::IpAddr};
 use serde::{Deserialize, Serialize};
 
 pub use self::{
+    clones::{AddressConflict, find_original, refuse_clones},
     error::{AddressError, DeviceState, Loss},
     frame::Mac,
     network::Network,

@@ -50,6 +50,11 @@ impl PacketSocket {
         self.send(&frame::probe(self.mac, self.address))
     }
 
+    /// A probe with `padding` after the packet, which other hosts ignore.
+    pub(super) fn probe_with(&self, padding: &[u8]) -> io::Result<()> {
+        self.send(&[&frame::probe(self.mac, self.address), padding].concat())
+    }
+
     /// Says that this machine has the address.
     pub(super) fn announce(&self) -> io::Result<()> {
         frame::announcements(self.mac, self.address).iter().try_for_each(|frame| self.send(frame))
@@ -94,6 +99,17 @@ impl Listener {
             .and_then(readable)
             .map_err(|error| AddressError::kernel("listen on a packet socket", error))?;
         Ok(Self { socket, ready })
+    }
+
+    /// Waits for the next frame that passes the filter, and returns up to 256 bytes of it.
+    pub(super) async fn receive(&self) -> io::Result<Vec<u8>> {
+        let mut buffer = [0; 256];
+        loop {
+            let mut ready = self.ready.readable().await?;
+            if let Ok(length) = ready.try_io(|_| (&self.socket.socket).read(&mut buffer)) {
+                return Ok(buffer[..length?].to_vec());
+            }
+        }
     }
 
     /// Waits for the next thing heard about the address, own frames included.
