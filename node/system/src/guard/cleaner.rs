@@ -169,7 +169,11 @@ impl Cleaner {
         }
         let units = read("read the records of systemd units", &self.units, &wanted);
         let addresses = read("read the records of addresses", &self.addresses, &wanted);
-        let agents = read("read the records of agents", &self.agents, &wanted);
+        // An agent that has just finished still has its record.
+        let has_finished =
+            |name: &Name| self.gone.iter().any(|(of, part)| (of, *part) == (name, Part::Agent));
+        let agents =
+            read("read the records of agents", &self.agents, |name| wanted(name) && !has_finished(name));
         let complete = cells.is_some() && units.is_some() && addresses.is_some() && agents.is_some();
         for (name, unit) in units.into_iter().flatten() {
             self.targets.entry(name.clone()).or_default().unit = Some(unit.group);
@@ -209,13 +213,18 @@ impl Cleaner {
                         let _exited_meanwhile = killpg(*pid, Signal::SIGKILL);
                     }
                 }
-                Action::Forget(name, part) => self.gone.push((name, part)),
+                Action::Forget(..) => {} // `take` has put it into `gone`
             }
         }
     }
 
     fn take(&mut self, event: Event) {
-        self.due.extend(self.cleanup.on(event, clock::now()));
+        for action in self.cleanup.on(event, clock::now()) {
+            match action {
+                Action::Forget(name, part) => self.gone.push((name, part)),
+                other => self.due.push_back(other),
+            }
+        }
     }
 
     /// Removes this address together with those that are due next: each call lists all interfaces.

@@ -530,7 +530,8 @@ impl Decider {
         match &self.phase {
             _ if over && self.acts_on_expiry() => {
                 let end = self.lease_end.unwrap_or(now);
-                self.stand_down(Cause::LeaseEnded, end + self.budget)
+                // A guard that wakes late, as in a thawed virtual machine, still needs time to stop things.
+                self.stand_down(Cause::LeaseEnded, (end + self.budget).max(now + self.budget / 2))
             }
             Phase::Stopping { cause, deadline, .. } => {
                 // Once the budget is used up, each attempt may wait for the node for one more.

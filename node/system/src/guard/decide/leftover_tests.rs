@@ -32,6 +32,14 @@ fn r42_a_node_starts_beside_leftovers_one_second_after_the_budget() {
 }
 
 #[test]
+fn r42_a_guard_that_wakes_late_does_not_take_everything_for_a_leftover() {
+    let mut guard = serving(false);
+    let stop = Action::StopAll { cause: Cause::LeaseEnded, deadline: at(30_050) };
+    assert_eq!(guard.on(Event::Tick, at(30_000)).last(), Some(&stop));
+    assert_eq!(guard.on(Event::LeftOver { stuck: false }, at(30_050)), [Action::Overdue]);
+}
+
+#[test]
 fn r10_with_a_watchdog_a_leftover_leads_to_the_reset() {
     let mut guard = serving(true);
     guard.on(Event::Tick, at(800));
