@@ -42,6 +42,7 @@ pub fn play(mut arguments: impl Iterator<Item = OsString>) -> ExitCode {
 }
 
 fn prepare(few: bool) -> io::Result<StdStream> {
+    tasuki_system::scheduling::expose_to_oom_killer(None);
     let node: OwnedFd = rustix::io::fcntl_dupfd_cloexec(io::stdin(), 3)?;
     dup2_stdin(File::open("/dev/null")?)?;
     // What comes back is to be noticed in time on a busy machine, or it looks late to nobody's fault.

@@ -188,6 +188,9 @@ fn start(words: &[&str]) -> io::Result<(Group, pipe::Receiver)> {
         .process_group(0)
         .kill_on_drop(true)
         .spawn()?;
+    if let Some(pid) = child.id() {
+        tasuki_system::scheduling::expose_to_oom_killer(Some(pid));
+    }
     Ok((Group { child, runs: true }, pipe::Receiver::from_owned_fd(printed.into())?))
 }
 

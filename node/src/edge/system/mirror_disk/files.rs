@@ -10,7 +10,6 @@ use std::{
     io,
     os::unix::fs::{DirBuilderExt as _, FileExt as _},
     path::{Path, PathBuf},
-    process::Stdio,
     sync::atomic::{AtomicU64, Ordering},
     time::Duration,
 };
@@ -161,12 +160,7 @@ async fn debugfs(image: &Path, request: &str) -> Result<String, String> {
 }
 
 async fn run(program: &str, arguments: &[&std::ffi::OsStr]) -> Result<String, String> {
-    let done = Command::new(program)
-        .args(arguments)
-        .stdin(Stdio::null())
-        .env("LC_ALL", "C")
-        .kill_on_drop(true)
-        .output()
+    let done = crate::edge::system::output_of(Command::new(program).args(arguments).env("LC_ALL", "C"))
         .await
         .map_err(|error| format!("{program} (of e2fsprogs): {error}"))?;
     if !done.status.success() {

@@ -8,7 +8,6 @@ use std::{
         unix::fs::{FileExt as _, FileTypeExt as _},
     },
     path::{Path, PathBuf},
-    process::Stdio,
 };
 
 use tasuki_storage::volume::{Area, Content};
@@ -141,16 +140,11 @@ pub async fn check(name: &str, device: &Path) -> Result<(), String> {
 /// when nobody waits for it any more.
 async fn run(program: &str, arguments: &[&str], device: &Path) -> Result<(i32, String), String> {
     let path = format!("{}:/usr/sbin:/sbin", std::env::var("PATH").unwrap_or_default());
-    let output = Command::new(program)
-        .args(arguments)
-        .arg(device)
-        .env("PATH", &path)
-        .env("LC_ALL", "C")
-        .stdin(Stdio::null())
-        .kill_on_drop(true)
-        .output()
-        .await
-        .map_err(|error| format!("{program} cannot be run: {error}"))?;
+    let output = crate::edge::system::output_of(
+        Command::new(program).args(arguments).arg(device).env("PATH", &path).env("LC_ALL", "C"),
+    )
+    .await
+    .map_err(|error| format!("{program} cannot be run: {error}"))?;
     let mut said = String::from_utf8_lossy(&output.stdout).into_owned();
     said.push_str(&String::from_utf8_lossy(&output.stderr));
     let lines: Vec<&str> = said.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
