@@ -131,6 +131,10 @@ impl Guard {
         ask(self.place.layout.run_dir(), command)
     }
 
+    pub fn pid(&self) -> i32 {
+        self.child.id().cast_signed()
+    }
+
     pub fn node(&self) -> i32 {
         self.ask("pid").parse().unwrap()
     }
@@ -140,14 +144,14 @@ impl Guard {
     }
 
     /// Starts a program with a daemon beside it; returns its processes.
-    fn start_program(&self) -> Vec<ProcessId> {
+    pub fn start_program(&self) -> Vec<ProcessId> {
         let text = "setsid sleep 1111 >/dev/null 2>&1 &\nsleep 2222 &\nwait";
         let script = self.place.script("serve.sh", text);
         assert_eq!(self.ask(&format!("start r {}", script.display())), "up");
         eventually("three processes", || Some(self.members()).filter(|members| members.len() == 3))
     }
 
-    fn members(&self) -> Vec<ProcessId> {
+    pub fn members(&self) -> Vec<ProcessId> {
         let (group, resource) = (GroupName::from("g"), ResourceName::from("r"));
         let cell = self.place.confinement().cell(&group, &resource, Part::Main);
         cell.members().unwrap()
@@ -173,7 +177,7 @@ impl Drop for Guard {
     }
 }
 
-fn send(pid: i32, signal: Signal) {
+pub fn send(pid: i32, signal: Signal) {
     kill(Pid::from_raw(pid), signal).unwrap();
 }
 

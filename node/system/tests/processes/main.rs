@@ -5,6 +5,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
 mod guard;
+mod leftovers;
 mod node;
 mod programs;
 mod quorum_loss;
@@ -25,8 +26,13 @@ fn main() -> ExitCode {
 }
 
 fn run_tests() -> ExitCode {
-    let tests: Vec<Test> =
-        programs::TESTS.iter().chain(guard::TESTS).chain(quorum_loss::TESTS).copied().collect();
+    let tests: Vec<Test> = programs::TESTS
+        .iter()
+        .chain(guard::TESTS)
+        .chain(leftovers::TESTS)
+        .chain(quorum_loss::TESTS)
+        .copied()
+        .collect();
     let words: Vec<OsString> = std::env::args_os().skip(1).collect();
     let has = |flag: &str| words.iter().any(|word| word == flag);
     if has("--list") {

@@ -1,0 +1,113 @@
+//! Agents that do not stop, or that stop slowly, when a lease expires (R42).
+
+use std::{fs, path::Path, time::Duration};
+
+use tasuki_tests::{
+    hosts::{Cluster, GROUP, Make, SERVERS, await_some, await_true, floating},
+    network::{Lab, Network},
+    turn,
+};
+
+fn is_skipped(agent: &str) -> bool {
+    let agent = Path::new("/usr/lib/ocf/resource.d/heartbeat").join(agent);
+    let why =
+        Lab::impossible().or((!agent.exists()).then(|| format!("{} is not installed", agent.display())));
+    why.inspect(|why| println!("skipped, because {why}")).is_some()
+}
+
+/// Standard output and standard error of a command.
+fn output(cluster: &Cluster, server: usize, words: &[&str]) -> String {
+    let done = cluster.tasuki(server, words).unwrap();
+    String::from_utf8_lossy(&[done.stdout, done.stderr].concat()).into_owned()
+}
+
+fn await_output(cluster: &Cluster, server: usize, words: &[&str], wanted: &str) {
+    await_true(wanted, || Ok(output(cluster, server, words).contains(wanted))).unwrap_or_else(|error| {
+        panic!("{error}\n{}\n{}", output(cluster, server, words), cluster.last_words(30))
+    });
+}
+
+fn await_other_owner(cluster: &Cluster, old: usize) -> usize {
+    let other = || Ok(cluster.active_and_leader().ok().map(|(active, _)| active).filter(|new| *new != old));
+    await_some("failover", other).unwrap_or_else(|error| panic!("{error}\n{}", cluster.last_words(30)))
+}
+
+#[test]
+fn r42_a_server_that_cannot_stop_a_resource_rejoins_and_only_that_group_is_kept_from_it() {
+    let _turn = turn::beside();
+    if is_skipped("symlink") {
+        return;
+    }
+    let directory = tempfile::tempdir().unwrap();
+    let link = |server: usize| directory.path().join(SERVERS[server]);
+    let parameters =
+        |server| format!("parameters = {{ link = \"{}\", target = \"/\" }}", link(server).display());
+    let mut make = Make::with_detect(Duration::from_secs(2)).unwrap();
+    make.group = format!(
+        "[[group.resource]]\nname = \"link\"\ntype = \"ocf:heartbeat:symlink\"\ncheck_interval = \"1h\"\n{}\n\
+         per_server = {{ {} = {{ {} }}, {} = {{ {} }} }}\n",
+        parameters(0),
+        SERVERS[1],
+        parameters(1),
+        SERVERS[2],
+        parameters(2),
+    );
+    let cluster = Cluster::start(make).unwrap_or_else(|error| panic!("{error}"));
+    let first = cluster.active_and_leader().unwrap().0;
+    // The agent refuses to remove a file that is not its link.
+    fs::remove_file(link(first)).unwrap();
+    fs::write(link(first), "").unwrap();
+    cluster.lab().cut(first, &Network::ALL).unwrap();
+    let next = await_other_owner(&cluster, first);
+    cluster.lab().heal(first, &Network::ALL).unwrap();
+
+    cluster.await_servers().unwrap_or_else(|error| panic!("{error}\n{}", cluster.last_words(30)));
+    let reported = format!("{} could not stop {GROUP}/link: its stop failed", SERVERS[first]);
+    await_output(&cluster, next, &["check"], &reported);
+    await_output(&cluster, next, &["alert", "list"], "TSK-1506");
+    let refused = output(&cluster, next, &["group", "move", GROUP, "--to", SERVERS[first]]);
+    assert!(refused.contains("TSK-1506"), "{refused}");
+    assert_eq!(cluster.active_and_leader().unwrap().0, next);
+
+    fs::remove_file(link(first)).unwrap();
+    await_output(&cluster, next, &["alert", "list"], "has stopped its leftover resources");
+    cluster.move_to(first).unwrap_or_else(|error| panic!("{error}\n{}", cluster.last_words(30)));
+}
+
+#[test]
+fn r42_a_server_keeps_its_routes_when_a_group_with_ipsrcaddr_leaves_it() {
+    let _turn = turn::beside();
+    if is_skipped("IPsrcaddr") {
+        return;
+    }
+    let mut make = Make::with_detect(Duration::from_secs(2)).unwrap();
+    // Less than the agent's stop takes.
+    make.cluster = "timing = { guard_budget = \"20ms\" }\n".into();
+    make.group = format!(
+        "[[group.resource]]\nname = \"source\"\ntype = \"ocf:heartbeat:IPsrcaddr\"\n\
+         parameters = {{ ipaddress = \"{}\", cidr_netmask = 24 }}\n",
+        floating(0)
+    );
+    let cluster = Cluster::prepare(make).unwrap();
+    let ip = |server: usize, words: &str| {
+        let words: Vec<&str> = ["ip"].into_iter().chain(words.split(' ')).collect();
+        String::from_utf8(cluster.lab().run(server, &words).unwrap().stdout).unwrap()
+    };
+    (0..SERVERS.len()).for_each(|server| drop(ip(server, "route replace default via 10.77.0.1")));
+    let cluster = cluster.form().unwrap();
+    cluster.await_whole().unwrap_or_else(|error| panic!("{error}\n{}", cluster.last_words(30)));
+    let routes = |server: usize| {
+        let listed = cluster.lab().run(server, &["ip", "route", "show", "dev", "public"]).unwrap().stdout;
+        let listed = String::from_utf8(listed).unwrap();
+        (listed.lines().count(), listed.contains(&floating(0).to_string()))
+    };
+    let first = cluster.active_and_leader().unwrap().0;
+    assert_eq!(routes(first), (2, true));
+
+    let second = (first + 1) % SERVERS.len();
+    cluster.move_to(second).unwrap_or_else(|error| panic!("{error}\n{}", cluster.last_words(30)));
+    assert_eq!((routes(first), routes(second)), ((2, false), (2, true)), "after a move");
+    cluster.lab().cut(second, &Network::ALL).unwrap();
+    await_other_owner(&cluster, second);
+    assert_eq!(routes(second), (2, false), "after the lease has expired");
+}
