@@ -42,14 +42,15 @@ const fn of(
 
 /// All of them. What is stated is about four times what was seen: any change of what nodes say to each
 /// other makes other runs of the same seeds.
-pub const BITES: [Bite; 30] = [
+pub const BITES: [Bite; 41] = [
     of("R1", 3, "none", "unanswered", 1, Some(8)),
     of("R2", 3, "none", "mixed", 1, Some(10)),
+    of("R2a-ack", 3, "none", "quorum-checks", 1, Some(4)),
     of("R3", 3, "none", "deposed", 1, Some(12)),
     of("R4", 3, "none", "judged", 1, Some(6)),
     of("R4-withheld", 3, "none", "judged", 1, None),
     of("R4-barrier", 3, "none", "judged", 1, None),
-    of("R5", 3, "none", "restarts", 1, Some(12)),
+    of("R5", 3, "none", "restarts", 1, Some(4)),
     of("R6", 3, "none", "mixed", 1, Some(4)),
     of("R7", 3, "none", "farewells", 1, Some(4)),
     of("R8", 3, "none", "behind", 1, Some(6)),
@@ -58,8 +59,18 @@ pub const BITES: [Bite; 30] = [
     of("R9", 3, "none", "clocks", 1, Some(4)),
     of("R9-budget", 3, "none", "clocks", 1, Some(8)),
     of("R9-margin", 3, "none", "clocks", 1, Some(8)),
+    of("R9-bound", 3, "none", "detect-changes", 1, Some(6)),
+    of("R9-watchdog", 3, "none", "watchdogs", 1, Some(8)),
+    of("R9-expiry", 3, "none", "detect-changes", 1, Some(6)),
     of("R10", 3, "none", "mixed", 1, Some(4)),
+    of("R10-tick", 3, "none", "leftovers", 1, Some(4)),
+    of("R10-backoff", 3, "none", "leftovers", 1, Some(4)),
+    of("R10-monitor", 3, "none", "leftovers", 1, Some(4)),
+    of("R10-rejoin", 3, "none", "leftovers", 1, Some(4)),
+    of("R10-groups", 3, "none", "leftovers", 1, Some(6)),
+    of("R10-blocked", 3, "none", "leftovers", 1, Some(8)),
     of("R11", 3, "none", "unanswered", 1, Some(8)),
+    of("R11-ack", 3, "none", "quorum-checks", 1, Some(8)),
     of("R12", 3, "none", "moves", 1, Some(4)),
     of("R13", 3, "none", "moves", 1, Some(12)),
     of("R13-epoch", 3, "none", "late", 1, Some(12)),

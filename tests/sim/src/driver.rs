@@ -49,6 +49,8 @@ pub struct Driver {
     pub founder: usize,
     /// The machine that no client talks to at this moment.
     pub quiet: Option<usize>,
+    /// No client talks to any machine, so the log is idle.
+    pub idle: bool,
 }
 
 impl Driver {
@@ -93,6 +95,7 @@ impl Driver {
             newest: Arc::default(),
             founder: 0,
             quiet: None,
+            idle: false,
         }
     }
 
@@ -192,6 +195,10 @@ impl Driver {
         if !moves {
             return;
         }
+        if self.world.state().watchdog_expires(at) {
+            self.world.state().say(&format!("the watchdog resets machine {at}"));
+            return self.obey(at, Order::Reset);
+        }
         let orders = self.world.state().guard_turn(at);
         for order in orders {
             self.obey(at, order);
@@ -252,7 +259,7 @@ impl Driver {
         }
     }
 
-    fn drop_node(&mut self, at: usize, why: &str) {
+    pub(super) fn drop_node(&mut self, at: usize, why: &str) {
         let Some(host) = self.hosts[at].take() else { return };
         drop(host);
         let mut state = self.world.state();
@@ -275,6 +282,11 @@ impl Driver {
                 return;
             }
             let incarnation = next_incarnation(machine);
+            // A real node starts from its signed profile, which has the times that it applied last.
+            let mut config = self.config.clone();
+            if let Some(timing) = machine.timing.clone().filter(|timing| !timing.automatic) {
+                config.settings.timing = timing;
+            }
             let options = NodeOptions {
                 server: machine.name.clone(),
                 raft_id: machine.raft_id,
@@ -282,7 +294,7 @@ impl Driver {
                 incarnation,
                 store: StorePlace::Memory(machine.disk.clone()),
                 journal: None,
-                config: self.config.clone(),
+                config,
                 text: None,
                 role,
                 // A store that was lost is not founded again.

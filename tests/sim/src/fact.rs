@@ -48,6 +48,8 @@ pub enum What {
         /// The guard held a lease at that moment.
         leased: bool,
     },
+    /// The node has asked for the start of a resource, whether it runs already or not.
+    Starts(Which),
     /// A resource runs no more.
     Stopped {
         /// Which.
@@ -57,6 +59,8 @@ pub enum What {
     },
     /// The guard begins to stop everything.
     StandsDown(String),
+    /// The guard is gone without having stopped anything.
+    GuardCrashed,
     /// The machine gets power.
     Booted,
     /// A node process begins.
@@ -103,7 +107,7 @@ impl Fact {
                 let last = state.history.back().map(|change| change.what.clone()).unwrap_or_default();
                 format!("applied revision {}: {last}", state.revision)
             }
-            What::Committed { .. } => return None,
+            What::Committed { .. } | What::Starts(_) => return None,
             What::Started { which: (group, resource), epoch, leased } => {
                 let lease = if *leased { "" } else { " WITHOUT A LEASE" };
                 format!("++ {group}/{resource} epoch {epoch}{lease}")

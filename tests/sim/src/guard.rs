@@ -7,12 +7,12 @@ use tasuki_core::{
     registry::{State as Registry, state::AfterStop},
     time::Timestamp,
 };
-use tasuki_system::guard::decide::{Action, Decider, Event};
+use tasuki_system::guard::decide::{Action, Cause, Decider, Event};
 use tokio::sync::oneshot;
 
 use super::{
-    fact::{StopCause, What},
-    machine::Inbox,
+    fact::What,
+    machine::{Inbox, MachineState},
     world::{STEP, State},
 };
 
@@ -27,8 +27,12 @@ pub struct GuardTwin {
     /// Who waits for the lease's end.
     ending: BTreeMap<u64, oneshot::Sender<()>>,
     next_id: u64,
-    /// It is busy stopping everything until then, with the node or without.
-    busy: Option<Busy>,
+    /// The stop that has begun and not ended.
+    stop: Option<Stop>,
+    /// When its loop went to sleep, and the tick that it asked for; none while it has work.
+    pub sleep: Option<(Timestamp, Option<Timestamp>)>,
+    /// How often its timer woke it.
+    pub wakeups: u64,
     /// It held no lease when it started this node.
     pub held_nothing: bool,
     /// A node starts then.
@@ -36,9 +40,10 @@ pub struct GuardTwin {
 }
 
 #[derive(Clone, Debug)]
-struct Busy {
-    until: Timestamp,
-    why: String,
+struct Stop {
+    cause: Cause,
+    /// The first attempt waits for the deadline, and the guard reads nothing meanwhile.
+    busy: bool,
 }
 
 /// What the driver does for a guard.
@@ -64,10 +69,16 @@ impl GuardTwin {
             told: None,
             ending: BTreeMap::new(),
             next_id: 0,
-            busy: None,
+            stop: None,
+            sleep: None,
+            wakeups: 0,
             held_nothing: false,
             node_at: None,
         }
+    }
+
+    fn is_busy(&self) -> bool {
+        self.stop.as_ref().is_some_and(|stop| stop.busy)
     }
 
     /// The node's side: as the real guard's client does it.
@@ -90,45 +101,64 @@ impl GuardTwin {
 }
 
 impl State {
-    /// One turn of a machine's guard, in the order of the real one's loop.
+    /// One turn of a machine's guard, in the order of the real one's loop. It ticks only when it has read something
+    /// or has asked for the tick.
     pub fn guard_turn(&mut self, at: usize) -> Vec<Order> {
         let mut orders = Vec::new();
         let now = self.machines[at].now();
-        let Some(guard) = &mut self.machines[at].guard else { return orders };
-        if let Some(busy) = &guard.busy {
-            if now < busy.until {
+        if self.machines[at].guard.is_none() {
+            return orders;
+        }
+        self.cleanup_turn(at);
+        let MachineState { guard: Some(guard), cleaner, .. } = &mut self.machines[at] else { return orders };
+        if let Some(stop) = guard.stop.as_mut().filter(|stop| stop.busy) {
+            if now < cleaner.exits_at || now < cleaner.deadline && !cleaner.cleanup.is_done() {
                 return orders;
             }
-            let why = busy.why.clone();
-            self.stop_all(at, &StopCause::Guard(why));
-            if let Some(guard) = &mut self.machines[at].guard {
-                guard.busy = None;
+            stop.busy = false;
+            self.answer_stop(at, &mut orders);
+        } else if let Some((_, tick)) = guard.sleep
+            && guard.inbox.is_empty()
+            && guard.node_at.is_none()
+        {
+            // An agent's exit wakes the guard too, and may have changed what the cleanup asks for.
+            let is_due = tick.is_some_and(|tick| tick <= now);
+            guard.wakeups += u64::from(is_due);
+            if !is_due && !std::mem::take(&mut cleaner.agent_exited) {
+                return orders;
             }
-            self.guard_takes(at, Event::AllStopped, &mut orders);
         }
         while let Some(event) = self.next_event(at) {
             self.guard_takes(at, event, &mut orders);
         }
         self.guard_takes(at, Event::AllHeard, &mut orders);
-        let machine = &mut self.machines[at];
-        let Some(guard) = &mut machine.guard else { return orders };
-        if guard.busy.is_some() {
+        let MachineState { guard: Some(guard), cleaner, .. } = &mut self.machines[at] else { return orders };
+        guard.sleep = None;
+        if guard.is_busy() {
             return orders;
         }
-        if guard.node_at.is_some_and(|start| start.0 <= machine.clock) {
+        if guard.node_at.is_some_and(|start| start <= now) {
             guard.node_at = None;
             guard.told = guard.decider.lease_end();
             guard.held_nothing = guard.told.is_none();
+            cleaner.blocked = cleaner.cleanup.leftovers().into_keys().collect();
             orders.push(Order::StartNode);
         }
         self.guard_takes(at, Event::Tick, &mut orders);
+        if let MachineState { guard: Some(guard), cleaner, .. } = &mut self.machines[at]
+            && !guard.is_busy()
+            && guard.inbox.is_empty()
+        {
+            let ticks = [guard.decider.next_tick(now), cleaner.cleanup.next_tick(now)];
+            guard.sleep = Some((now, ticks.into_iter().flatten().min()));
+        }
         orders
     }
 
     /// What the guard reads next; nothing while it is busy.
     fn next_event(&mut self, at: usize) -> Option<Event> {
         let guard = self.machines[at].guard.as_mut()?;
-        if guard.busy.is_some() { None } else { guard.inbox.pop_front() }
+        if guard.is_busy() { None } else { guard.inbox.pop_front() }
     }
 
     fn guard_takes(&mut self, at: usize, event: Event, orders: &mut Vec<Order>) {
@@ -140,6 +170,38 @@ impl State {
         for action in actions {
             self.guard_does(at, action, stops, now, orders);
         }
+    }
+
+    /// The first attempt at a stop; later ones are answered at once.
+    fn begin_stop(&mut self, at: usize, cause: Cause, deadline: Timestamp) {
+        let why = cause.to_string();
+        self.happened(at, What::StandsDown(why.clone()));
+        let machine = &mut self.machines[at];
+        let now = machine.now();
+        // At most what is left of the budget, less the step that the simulation is coarse by. Agents need half of it.
+        let left = deadline.since(now).saturating_sub(Duration::from_nanos(3 * STEP));
+        let left = if machine.has_agents() { left / 2 } else { left };
+        let idle = machine.running.is_empty();
+        let most = if idle { 1 } else { u64::try_from(left.as_millis()).unwrap_or(1).max(1) };
+        let slow = if self.slow_guards { 20 } else { 1 };
+        let least = if machine.whole_budget { most } else { 1 };
+        let exits_at = now + Duration::from_millis(self.dice.between(least, most) * slow);
+        (machine.cleaner.why, machine.cleaner.deadline, machine.cleaner.exits_at) = (why, deadline, exits_at);
+        if let Some(guard) = &mut machine.guard {
+            guard.stop = Some(Stop { cause, busy: true });
+        }
+        self.clean_all(at, deadline);
+    }
+
+    fn answer_stop(&mut self, at: usize, orders: &mut Vec<Order>) {
+        let machine = &mut self.machines[at];
+        let cleanup = &machine.cleaner.cleanup;
+        let event = if cleanup.is_done() {
+            Event::AllStopped
+        } else {
+            Event::LeftOver { stuck: cleanup.is_stuck(machine.now()) }
+        };
+        self.guard_takes(at, event, orders);
     }
 
     fn guard_does(
@@ -168,17 +230,17 @@ impl State {
                 }
             }
             Action::StopAll { cause, deadline } => {
-                let why = cause.to_string();
-                self.happened(at, What::StandsDown(why.clone()));
-                // At most what is left of the budget, less the step that the simulation is coarse by.
-                let left = deadline.since(now).saturating_sub(Duration::from_nanos(3 * STEP));
-                let idle = self.machines[at].running.is_empty();
-                let most = if idle { 1 } else { u64::try_from(left.as_millis()).unwrap_or(1).max(1) };
-                let slow = if self.slow_guards { 20 } else { 1 };
-                let least = if self.machines[at].whole_budget { most } else { 1 };
-                let takes = Duration::from_millis(self.dice.between(least, most) * slow);
-                if let Some(guard) = &mut self.machines[at].guard {
-                    guard.busy = Some(Busy { until: now + takes, why });
+                match self.machines[at].guard.as_ref().and_then(|guard| guard.stop.as_ref()) {
+                    Some(stop) if stop.cause == cause => self.answer_stop(at, orders),
+                    _ => self.begin_stop(at, cause, deadline),
+                }
+            }
+            Action::Remember(end) => {
+                let machine = &mut self.machines[at];
+                machine.remembered = end;
+                // The decider forgets the lease when a stop is over.
+                if let Some(guard) = machine.guard.as_mut().filter(|_| !stops && end.is_none()) {
+                    guard.stop = None;
                 }
             }
             Action::Acknowledge { id } => {
@@ -194,7 +256,7 @@ impl State {
                 orders.push(Order::End(after));
             }
             Action::Overdue => self.say("a guard is overdue"),
-            Action::Remember(_) | Action::TellNodeToStop => {}
+            Action::TellNodeToStop => {}
         }
     }
 
@@ -206,6 +268,8 @@ impl State {
         if let Some(guard) = &mut machine.guard {
             let timing = registry.timing().unwrap_or_else(|| settings.timing.clone());
             guard.decider.set_times(timing.guard_budget, timing.lease, settings.on_hang, now);
+            guard.sleep = None;
+            machine.timing = Some(timing);
         }
     }
 

@@ -7,6 +7,8 @@
 //! | [`driver`] | the order in which machines take their steps |
 //! | [`world`] | everything outside of the nodes |
 //! | [`machine`], [`guard`], [`host`] | a machine, its guard (the real one's decider), its node process |
+//! | [`cleanup`] | how the guard stops resources, and those that refuse to stop |
+//! | [`watchdog`] | guards that crash, and the watchdog that resets their machine |
 //! | [`network`], [`aside`], [`disk`], [`votes`] | what nodes reach outside |
 //! | [`faults`], [`members`] | what goes wrong, and what operators do, from the seed |
 //! | [`scripts`], [`profile`] | what goes wrong together, so that one rule matters |
@@ -24,6 +26,7 @@
 
 pub mod aside;
 pub mod bites;
+pub mod cleanup;
 pub mod client;
 pub mod dice;
 pub mod disk;
@@ -42,6 +45,7 @@ pub mod scripts;
 pub mod trace;
 pub mod twin;
 pub mod votes;
+pub mod watchdog;
 pub mod world;
 
 use std::{fs, path::PathBuf, time::SystemTime};

@@ -11,7 +11,7 @@ use tasuki_core::{
     ids::{BootId, Epoch, GroupName, Incarnation, RaftId, ResourceName, ServerName},
     membership::hang::Watched,
     monitor::{LookAnswer, LookError, LookOrder},
-    registry::state::AfterStop,
+    registry::{leftovers::Leftovers, state::AfterStop},
     time::{Timestamp, WallTime},
     timing::Timing,
 };
@@ -20,8 +20,10 @@ use tasuki_system::guard::decide::{Decider, Event as GuardEvent};
 use tokio::sync::oneshot;
 
 use super::{
+    cleanup::{Cleaner, Obstacle, TIMEOUT},
     fact::{StopCause, What, Which},
     guard::GuardTwin,
+    watchdog::Watchdog,
     world::{State, World},
 };
 
@@ -64,8 +66,20 @@ pub struct MachineState {
     pub thawed: Option<(u64, Freeze)>,
     /// The guard; none while the machine is off, or Tasuki is stopped on it.
     pub guard: Option<GuardTwin>,
+    /// The guard was killed, and no other has started since.
+    pub guard_crashed: bool,
+    /// The lease's end as the guard wrote it down for its successor in this boot.
+    pub remembered: Option<Timestamp>,
+    /// The times that the guard goes by: the last that a node of this machine told it.
+    pub timing: Option<Timing>,
+    /// Armed by the guard when the cluster is configured with one.
+    pub watchdog: Option<Watchdog>,
     /// What runs.
     pub running: BTreeMap<Which, Run>,
+    /// Faults that keep resources from stopping.
+    pub obstacles: BTreeMap<Which, Obstacle>,
+    /// What the guard is stopping.
+    pub cleaner: Cleaner,
     /// What its store keeps.
     pub disk: MemoryDisk,
     /// The number of the node's last start.
@@ -106,7 +120,13 @@ impl MachineState {
             frozen: None,
             thawed: None,
             guard: None,
+            guard_crashed: false,
+            remembered: None,
+            timing: None,
+            watchdog: None,
             running: BTreeMap::new(),
+            obstacles: BTreeMap::new(),
+            cleaner: Cleaner::default(),
             disk,
             incarnation: 0,
             joined: false,
@@ -132,6 +152,12 @@ impl MachineState {
     #[must_use]
     pub fn lease(&self) -> Option<Timestamp> {
         self.guard.as_ref()?.decider.lease_end().filter(|end| *end > self.now())
+    }
+
+    /// A resource runs, or is not known to have stopped.
+    #[must_use]
+    pub fn needs_lease(&self) -> bool {
+        !self.running.is_empty() || !self.cleaner.cleanup.is_done()
     }
 
     /// Processes run here.
@@ -161,9 +187,17 @@ impl State {
         if !machine.power || machine.guard.is_some() {
             return;
         }
-        let mut guard = GuardTwin::new(Decider::new(timing.guard_budget, timing.lease));
-        let runs = !machine.running.is_empty();
-        guard.inbox.push_back(GuardEvent::Started { remembered: None, runs, old_node: false });
+        let petted = machine.now();
+        let timing = machine.timing.get_or_insert_with(|| timing.clone());
+        if !timing.watchdog.is_zero() {
+            machine.watchdog.get_or_insert(Watchdog { timeout: timing.watchdog, petted });
+        }
+        machine.guard_crashed = false;
+        let mut guard = GuardTwin::new(
+            Decider::new(timing.guard_budget, timing.lease).with_watchdog(machine.watchdog.is_some()),
+        );
+        let runs = machine.needs_lease();
+        guard.inbox.push_back(GuardEvent::Started { remembered: machine.remembered, runs, old_node: false });
         machine.guard = Some(guard);
     }
 
@@ -176,6 +210,8 @@ impl State {
         machine.power = false;
         machine.frozen = None;
         machine.guard = None;
+        (machine.guard_crashed, machine.remembered, machine.watchdog) = (false, None, None);
+        machine.cleaner = Cleaner::default();
         machine.disk.lose_power(survive);
         self.stop_all(at, &StopCause::Power);
         self.network.forget(at);
@@ -268,6 +304,10 @@ impl Guard for Ports {
         state.machines[self.at].guard.as_ref().is_some_and(|guard| guard.held_nothing)
     }
 
+    fn watchdog(&self) -> Option<Duration> {
+        self.world.state().machines[self.at].watchdog.map(|watchdog| watchdog.timeout)
+    }
+
     fn alive(&self, part: Watched) {
         let at = self.now();
         self.tell(GuardEvent::Alive { part, at });
@@ -317,6 +357,7 @@ impl Ports {
 impl ResourceAgent for Ports {
     async fn start(&self, order: &ResourceOrder) -> Result<Option<oneshot::Receiver<String>>, AgentError> {
         let which = (order.group.clone(), order.resource.clone());
+        self.world.state().happened(self.at, What::Starts(which.clone()));
         self.work().await;
         {
             let mut state = self.world.state();
@@ -347,8 +388,7 @@ impl ResourceAgent for Ports {
                 return Err(AgentError::Failed("exit code 1".into()));
             }
         }
-        self.end(&(order.group.clone(), order.resource.clone()), Some(order.epoch));
-        Ok(())
+        self.end(&(order.group.clone(), order.resource.clone()), Some(order.epoch)).await
     }
 
     async fn probe(&self, order: &ResourceOrder) -> Result<Probe, AgentError> {
@@ -362,18 +402,33 @@ impl ResourceAgent for Ports {
 
     async fn clean(&self, group: &GroupName, resource: &ResourceName) -> Result<(), AgentError> {
         self.work().await;
-        self.end(&(group.clone(), resource.clone()), None);
-        Ok(())
+        self.end(&(group.clone(), resource.clone()), None).await
+    }
+
+    fn leftovers(&self) -> Leftovers {
+        let state = self.world.state();
+        let cleaner = &state.machines[self.at].cleaner;
+        let mut leftovers = cleaner.cleanup.leftovers();
+        leftovers.retain(|group, _| cleaner.blocked.contains(group));
+        leftovers
     }
 }
 
 impl Ports {
-    fn end(&self, which: &Which, epoch: Option<Epoch>) {
+    async fn end(&self, which: &Which, epoch: Option<Epoch>) -> Result<(), AgentError> {
+        let obstacle = self.world.state().machines[self.at].obstacle(which);
+        if let Some(obstacle) = obstacle {
+            if obstacle != Obstacle::StopFails {
+                tokio::time::sleep(TIMEOUT).await;
+            }
+            return Err(AgentError::Failed(format!("{obstacle:?}")));
+        }
         let mut state = self.world.state();
         if state.machines[self.at].running.remove(which).is_some() {
             let what = What::Stopped { which: which.clone(), cause: StopCause::Asked(epoch) };
             state.happened(self.at, what);
         }
+        Ok(())
     }
 }
 

@@ -45,10 +45,20 @@ pub enum Profile {
     OneWay,
     /// The cluster's times are changed while it runs (R9).
     Retimed,
+    /// Leaders that fail while the log is idle and leases come from quorum checks (R2a, R11).
+    QuorumChecks,
+    /// `detect` changes while servers are cut off and nodes restart (R9).
+    DetectChanges,
+    /// Guards crash on machines with watchdogs, while `detect` changes (R9, R10).
+    Watchdogs,
+    /// Leases expire while resources cannot be stopped (R42).
+    Leftovers,
+    /// Resources that cannot be stopped and guards that crash, among the ordinary faults (R10, R42).
+    Agents,
 }
 
 /// All of them, with their names on the command line.
-pub const PROFILES: [(&str, Profile); 19] = [
+pub const PROFILES: [(&str, Profile); 24] = [
     ("mixed", Profile::Mixed),
     ("deposed", Profile::Deposed),
     ("unanswered", Profile::Unanswered),
@@ -68,6 +78,11 @@ pub const PROFILES: [(&str, Profile); 19] = [
     ("pulls", Profile::Pulls),
     ("one-way", Profile::OneWay),
     ("retimed", Profile::Retimed),
+    ("quorum-checks", Profile::QuorumChecks),
+    ("detect-changes", Profile::DetectChanges),
+    ("watchdogs", Profile::Watchdogs),
+    ("leftovers", Profile::Leftovers),
+    ("agents", Profile::Agents),
 ];
 
 impl Profile {
@@ -96,6 +111,7 @@ impl Profile {
                 | Self::Restored
                 | Self::OneWay
                 | Self::Retimed
+                | Self::Leftovers
         )
     }
 }

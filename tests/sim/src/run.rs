@@ -27,7 +27,7 @@ use super::{
     fact::What,
     faults, members,
     profile::Profile,
-    scripts::{one_way, stores, times},
+    scripts::{detect, leftovers, one_way, stores, times},
 };
 use crate::{invariants::Violation, twin};
 
@@ -100,11 +100,21 @@ pub fn run(options: &Options) -> Report {
     if matches!(profile, None | Some(Profile::Mixed | Profile::Members)) {
         aside::add(&mut config, options.seed);
     }
-    if options.automatic {
+    // Only clusters that set `detect` themselves use quorum checks.
+    if options.automatic || profile == Some(Profile::QuorumChecks) {
         config.settings.timing = knob::timing(knob::LEAST, &config.settings);
     }
-    if profile == Some(Profile::Retimed) {
-        config.settings.timing = Timing::from_detect(Duration::from_millis(times::DETECTS[0]));
+    match profile {
+        Some(Profile::Retimed) => {
+            config.settings.timing = Timing::from_detect(Duration::from_millis(times::DETECTS[0]));
+        }
+        Some(Profile::DetectChanges) => config.settings.timing = detect::timing(detect::LONG, Duration::ZERO),
+        Some(Profile::Watchdogs) => config.settings.timing = detect::timing(detect::USUAL, detect::WATCHDOG),
+        Some(Profile::Leftovers | Profile::Agents) => {
+            config.settings.timing = detect::timing(detect::USUAL, Duration::ZERO);
+            leftovers::add_agents(&mut config);
+        }
+        _ => {}
     }
     let mut driver = Driver::new(options.seed, config, options.aloud);
     for pace in &driver.paces {
@@ -291,7 +301,7 @@ fn joins(driver: &mut Driver, server: &ServerName) -> bool {
 /// Everything is in order again, and an operator wants everything to run.
 fn heal(driver: &mut Driver) {
     driver.forget_deeds();
-    driver.quiet = None;
+    (driver.quiet, driver.idle) = (None, false);
     {
         let mut state = driver.world.state();
         state.say("HEALED: no faults from here on");
@@ -303,6 +313,7 @@ fn heal(driver: &mut Driver) {
             (machine.fail_starts, machine.fail_stops, machine.no_echo) = (0, 0, false);
             machine.agent_pace = 40;
             machine.whole_budget = false;
+            machine.obstacles.clear();
         }
         state.happened(0, What::Healed);
     }
@@ -431,7 +442,7 @@ fn hot(state: &Registry) -> Vec<Key> {
 }
 
 fn operation(driver: &mut Driver, at: usize, kind: Kind, named: Option<(Key, u64)>) {
-    let Some(node) = driver.node(at).filter(|_| driver.quiet != Some(at)) else { return };
+    let Some(node) = driver.node(at).filter(|_| driver.quiet != Some(at) && !driver.idle) else { return };
     let world = driver.world.clone();
     let id = next_operation();
     if let Some(host) = &driver.hosts[at] {

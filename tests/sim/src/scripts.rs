@@ -3,9 +3,12 @@
 //!
 //! A script looks at what the simulation knows, but does only what could happen to real machines.
 
+pub(super) mod detect;
 mod halves;
 mod leases;
+pub(super) mod leftovers;
 pub(super) mod one_way;
+mod quorum_checks;
 pub(super) mod stores;
 pub(super) mod times;
 
@@ -55,6 +58,11 @@ fn of(profile: Profile) -> &'static [Script] {
         Profile::Pulls => &[pull],
         Profile::OneWay => &[one_way::cut],
         Profile::Retimed => &[times::change],
+        Profile::Leftovers => &[leftovers::lease_expires],
+        Profile::Agents => &[leftovers::among_faults, leftovers::among_faults, leftovers::guard_restarts],
+        Profile::QuorumChecks => &[quorum_checks::leader_cut_off, quorum_checks::leader_replaced],
+        Profile::DetectChanges => &[detect::while_cut_off, detect::while_cut_off, detect::among_faults],
+        Profile::Watchdogs => &[detect::while_guard_fails, detect::while_guard_fails, detect::among_faults],
     }
 }
 
@@ -469,6 +477,10 @@ pub fn fits(profile: Profile, servers: usize, tie_break: &TieBreak) -> bool {
         | Profile::Judged
         | Profile::Late
         | Profile::OneWay
+        | Profile::QuorumChecks
+        | Profile::DetectChanges
+        | Profile::Watchdogs
+        | Profile::Leftovers
         | Profile::Retimed => servers > 2,
         Profile::Members => servers > 2 || record,
         Profile::Forgets => servers == 3,

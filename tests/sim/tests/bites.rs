@@ -51,7 +51,9 @@ fn a_rule_that_is_taken_out_is_noticed() {
 
 #[test]
 fn without_a_fault_the_first_runs_of_every_search_are_clean() {
-    for bite in BITES {
+    let mut done = std::collections::BTreeSet::new();
+    // Several searches share a first run.
+    for bite in BITES.iter().filter(|it| done.insert((it.from, it.servers, it.tie_break, it.profile))) {
         let seed = bite.from.to_string();
         let servers = bite.servers.to_string();
         let mut command = Command::new(tasuki_sim::program());

@@ -1,5 +1,5 @@
 //! The simulator in the gate: the seeds that once failed, that a seed always gives the same run, and
-//! new seeds for a while (`TASUKI_SIM_SECONDS`, 60 when it is not set).
+//! one fixed seed for each kind of run. With `TASUKI_SIM_SECONDS` set, fresh seeds replace those for so many seconds.
 
 #![allow(clippy::unwrap_used)]
 
@@ -50,22 +50,30 @@ fn the_same_seed_gives_the_same_run() {
     assert_eq!(runs.len(), 8, "another seed is another run");
 }
 
+/// The kinds of run that [`new_seeds_pass_too`] takes in turn.
+const SHAPES: [&[&str]; 8] = [
+    &["--servers", "5"],
+    &["--servers", "2", "--tie-break", "files"],
+    &["--servers", "3"],
+    &["--servers", "3", "--profile", "detect-changes"],
+    &["--servers", "3", "--profile", "watchdogs"],
+    &["--servers", "3", "--profile", "quorum-checks"],
+    &["--servers", "3", "--profile", "agents"],
+    &["--servers", "3", "--profile", "any"],
+];
+
 #[test]
 fn new_seeds_pass_too() {
-    let seconds = std::env::var("TASUKI_SIM_SECONDS").ok().and_then(|text| text.parse().ok()).unwrap_or(60);
-    let limit = Duration::from_secs(seconds);
+    let seconds = std::env::var("TASUKI_SIM_SECONDS").ok().map(|text| text.parse().unwrap());
+    let limit = Duration::from_secs(seconds.unwrap_or(0));
     let began = Instant::now();
-    // From the date: every run of the gate looks elsewhere, and says where.
-    let from = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs() * 1000;
+    // Fresh seeds come from the date, and a failure prints its seed.
+    let from =
+        seconds.map_or(100, |_| SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs() * 1000);
     let (mut done, mut millis) = (0, 0);
-    while began.elapsed() < limit {
-        let seed = (from + done).to_string();
-        let shape: &[&str] = match done % 4 {
-            0 => &["--servers", "5"],
-            1 => &["--servers", "2", "--tie-break", "files"],
-            _ => &["--servers", "3"],
-        };
-        let arguments: Vec<&str> = ["--seed", &seed].into_iter().chain(shape.iter().copied()).collect();
+    while done < SHAPES.len() || began.elapsed() < limit {
+        let seed = (from + done as u64).to_string();
+        let arguments = [&["--seed", &seed], SHAPES[done % SHAPES.len()]].concat();
         let output = simulate(&arguments);
         let said = text(&output);
         assert!(output.status.success(), "simulate {}:\n{said}", arguments.join(" "));
@@ -74,5 +82,5 @@ fn new_seeds_pass_too() {
     }
     let minutes = began.elapsed().as_secs_f64() / 60.0;
     println!("{done} seeds, {:.2} simulated hours a minute", millis as f64 / 3_600_000.0 / minutes);
-    assert!(done > 0 && millis > 0);
+    assert!(millis > 0);
 }

@@ -2,6 +2,8 @@
 //! and its guard's budget have passed on its own clock, and nothing of it runs. And nothing runs
 //! without a lease for longer than the budget. Source: R1 to R6, R9, R10.
 
+use std::collections::BTreeSet;
+
 use tasuki_core::{reason::Reason, timing::Timing};
 
 use super::Invariant;
@@ -19,6 +21,8 @@ pub struct Lease {
     judged: Vec<u64>,
     /// The incarnation that each machine's node has presented.
     presented: Vec<u64>,
+    /// The machines whose present boot the registry has accepted.
+    accepted: BTreeSet<usize>,
     /// Since when something runs without a lease, by machine, on its own clock.
     bare: Vec<Option<u64>>,
 }
@@ -32,6 +36,7 @@ impl Lease {
             budget: nanos(timing.guard_budget),
             judged: Vec::new(),
             presented: Vec::new(),
+            accepted: BTreeSet::new(),
             bare: Vec::new(),
         }
     }
@@ -84,7 +89,18 @@ impl Invariant for Lease {
         }
         self.presented.resize(world.machines.len(), 0);
         match &fact.what {
-            What::Presented(incarnation) => self.presented[fact.machine] = incarnation.0,
+            What::Presented(incarnation) => {
+                self.presented[fact.machine] = incarnation.0;
+                self.accepted.insert(fact.machine);
+            }
+            What::Booted => drop(self.accepted.remove(&fact.machine)),
+            // R5: accepting a boot releases the server's groups, so nothing may run under their old epochs.
+            What::Started { which: (group, resource), .. } if !self.accepted.contains(&fact.machine) => {
+                let name = &world.machines[fact.machine].name;
+                return Err(format!(
+                    "{name} started {group}/{resource} before the registry accepted its boot"
+                ));
+            }
             What::NodeStarts | What::NodeEnds(_) => self.presented[fact.machine] = 0,
             _ => {}
         }
@@ -111,7 +127,7 @@ impl Invariant for Lease {
                 let left = end.since(machine.now()).as_millis();
                 return Err(format!("{} was judged lost {left} ms before its lease ends", machine.name));
             }
-            if let Some((which, _)) = machine.running.first_key_value() {
+            if let Some(which) = machine.running.keys().find(|which| !machine.cannot_end(which)) {
                 return Err(format!(
                     "{} was judged lost while {}/{} runs there",
                     machine.name, which.0, which.1
@@ -125,12 +141,14 @@ impl Invariant for Lease {
         self.renewed_after_judgement(world)?;
         self.bare.resize(world.machines.len(), None);
         for (at, machine) in world.machines.iter().enumerate() {
-            if machine.running.is_empty() || machine.lease().is_some() {
+            let stopped = machine.running.keys().all(|which| machine.cleaner.stuck.contains(which));
+            if stopped || machine.lease().is_some() {
                 self.bare[at] = None;
                 continue;
             }
-            if !machine.moves() {
-                self.bare[at] = None; // counted anew from the thaw
+            // Counted anew from the thaw, or from the next guard's start. A takeover must still wait.
+            if !machine.moves() || machine.guard_crashed {
+                self.bare[at] = None;
                 continue;
             }
             let since = *self.bare[at].get_or_insert(machine.clock);

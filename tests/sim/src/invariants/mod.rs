@@ -3,7 +3,9 @@
 
 mod committed;
 mod fresh;
+mod guard_sleeps;
 mod lease;
+mod leftovers;
 mod linear;
 mod obeys;
 mod one_leader;
@@ -86,6 +88,8 @@ impl Invariants {
             Box::new(settled::Settled),
             Box::new(obeys::Obeys::new(timing)),
             Box::new(fresh::Fresh::default()),
+            Box::new(guard_sleeps::GuardSleeps::default()),
+            Box::new(leftovers::Leftovers::new(timing)),
             Box::new(sound::Sound),
         ];
         Self { all, detect: timing.detect }

@@ -1,6 +1,6 @@
 //! A resource runs on one machine at a time. Source: R13 and the honest promise R36: a machine that
 //! was frozen from outside and has thawed may go on for the rest of its lease and the guard's
-//! budget, and no longer.
+//! budget, and no longer. A resource that cannot be stopped is the other exception, where no watchdog is armed (R42).
 
 use std::collections::BTreeMap;
 
@@ -70,7 +70,11 @@ impl Invariant for OneOwner {
     fn tick(&mut self, world: &State) -> Result<(), String> {
         for (which, places) in self.runs.iter().filter(|(_, places)| places.len() > 1) {
             // All but one must have an excuse: they did not move when the other began.
-            let bold: Vec<usize> = places.iter().copied().filter(|at| !self.excused(world, *at)).collect();
+            let bold: Vec<usize> = places
+                .iter()
+                .copied()
+                .filter(|at| !self.excused(world, *at) && !world.machines[*at].cannot_end(which))
+                .collect();
             if bold.len() > 1 {
                 let names: Vec<String> = bold.iter().map(|at| world.machines[*at].name.to_string()).collect();
                 return Err(format!("{}/{} runs on {}", which.0, which.1, names.join(" and ")));

@@ -21,7 +21,7 @@ const SLEWED: i64 = 83_000;
 
 /// Where something runs, on another server than the one that leads. Where there is none, an operator moves
 /// a group there first.
-fn owner(driver: &mut Driver, dice: &mut Dice, leads: usize) -> Option<usize> {
+pub(super) fn owner(driver: &mut Driver, dice: &mut Dice, leads: usize) -> Option<usize> {
     let owners: Vec<usize> = {
         let state = driver.world.state();
         let all = state.machines.iter().enumerate();

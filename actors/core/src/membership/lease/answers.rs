@@ -11,6 +11,7 @@ use std::{
 
 use crate::{
     ids::{RaftId, Term},
+    planted::{self, Planted},
     time::Timestamp,
 };
 
@@ -55,7 +56,7 @@ impl Answers {
     /// behind what it has done, so everything that could take it to a newer term passes here first.
     pub fn follows(&mut self, term: Term, now: Timestamp) -> bool {
         let follows = term >= self.newest;
-        if follows {
+        if follows && !planted::is(Planted::AckNotRecorded) {
             self.note(term, now);
         }
         follows
