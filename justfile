@@ -1,8 +1,16 @@
-# Conveniences. The gate itself is .ci/run, the same for a person and for CI.
+# Conveniences. The checks themselves are in .ci/run, the same for a person and for CI.
+
+# Format, Clippy and the tests that need neither root nor real time.
+quick:
+    bash .ci/run quick
 
 # What CI runs; changes nothing.
 verify:
     bash .ci/run
+
+# Known vulnerabilities and yanked versions among the dependencies; needs the internet.
+advisories:
+    cargo deny check advisories
 
 # Formats, and mends what clippy can mend.
 fix:

@@ -1,10 +1,10 @@
 #!/usr/bin/env perl
-# Hands on what `cargo test` says as it comes, and writes into a file which tests took longest:
+# Passes the output of test programs through, and appends the slowest tests and programs to a file:
 #
-#   cargo test 2>&1 | .ci/times.pl FILE
+#   ... | .ci/times.pl FILE STAGE
 #
-# Stable Rust says when a test has ended and not when it began. But a program's tests begin in the order of
-# their names, as many at once as there are threads, each when another one has ended: so much follows.
+# Stable Rust reports when a test ends, not when it begins. The beginning is inferred: tests start in the order of
+# their names, one per thread, each when another one ends.
 use strict;
 use warnings;
 use Time::HiRes 'time';
@@ -39,12 +39,11 @@ sub longest {
 $| = 1;
 while (<STDIN>) {
     print;
-    if (m{^ +Running .*\(\S*/(\S+)-[0-9a-f]+\)}) { note(0); $program = $1 }
-    elsif (/^ +Doc-tests (\S+)/) { note(0); $program = "documentation of $1" }
+    if (/^ +Running (\S+ \S+)/) { note(0); $program = $1 }
     elsif (/^running \d+ tests?$/) { $began = time }
     elsif (/^test result: /) { note(1) }
     elsif (/\btest (\S+)(?: - .*)? \.\.\. (?:ok|FAILED|ignored)/) { push @ended, [$1, time] if defined $began }
 }
 note(0);
-open my $file, '>', $ARGV[0] or die "$ARGV[0]: $!";
-print $file "the ten slowest tests:\n", longest(10, @tests), "the ten slowest programs of tests:\n", longest(10, @programs);
+open my $file, '>>', $ARGV[0] or die "$ARGV[0]: $!";
+print $file "$ARGV[1], slowest tests:\n", longest(8, @tests), "$ARGV[1], slowest programs:\n", longest(8, @programs);

@@ -180,7 +180,7 @@ fn grows(stage: &Mirrored, active: usize) {
     // More than there was space for before, where there is space now.
     let fill = match stage.on_disk(active, "resize2fs /dev/tasuki/md") {
         Err(error) if error.to_string().contains("Permission denied to resize") => {
-            println!("skipped: the file system is as large as before, because root may not grow one here");
+            println!("skipped in part, because resizing a mounted ext4 needs CAP_SYS_RESOURCE");
             5_000_000
         }
         grown => {
