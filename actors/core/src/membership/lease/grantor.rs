@@ -439,11 +439,17 @@ impl Grantor {
     /// node that restarts within its lease is not shot. Nor is one that has rebooted: it is admitted after the same wait.
     fn judgements(&self) -> impl Iterator<Item = (&ServerName, Timestamp)> {
         let (fences, table) = (&self.fences, self.leading.iter().flat_map(|leading| &leading.table));
+        // Admissions go into the log first: a server that starts after all others are down starts the cluster, and
+        // groups then wait for their home servers instead of failing over.
+        let admitted = table.clone().filter_map(|(_, slot)| slot.admitted).max();
+        let earliest = admitted.map_or(Timestamp(0), |at| at + self.times.timing.beat);
         table.filter_map(move |(server, slot)| {
             let grace = self.grace(server);
-            let due = if slot.rebooted().is_some() {
-                slot.admitted.map_or(slot.until + grace, |at| at + self.times.timing.lease)
-            } else if slot.judged == Some(Judged::Proposed) {
+            if slot.rebooted().is_some() {
+                let again = slot.admitted.map(|at| at + self.times.timing.lease);
+                return Some((server, again.unwrap_or(slot.until + grace)));
+            }
+            let due = if slot.judged == Some(Judged::Proposed) {
                 return None;
             } else if !fences.guarded.contains(server) {
                 slot.until + grace
@@ -457,7 +463,7 @@ impl Grantor {
             } else {
                 slot.until + grace
             };
-            Some((server, due))
+            Some((server, due.max(earliest)))
         })
     }
 
@@ -478,11 +484,14 @@ impl Grantor {
         let due = self.judgements().filter(|(_, due)| now >= *due);
         let due: BTreeSet<ServerName> = due.map(|(server, _)| server.clone()).collect();
         let Some(leading) = &mut self.leading else { return Vec::new() };
+        let admits = due.iter().any(|server| leading.table.get(server).and_then(Slot::rebooted).is_some());
         let mut judged = Vec::new();
         for (server, slot) in leading.table.iter_mut().filter(|(server, _)| due.contains(*server)) {
             if let Some(new) = slot.rebooted().cloned() {
                 slot.admitted = Some(now);
                 judged.push(GrantorAction::Admit { server: server.clone(), old: slot.incarnation, new });
+            }
+            if admits {
                 continue;
             }
             let guarded = self.fences.guarded.contains(server);
