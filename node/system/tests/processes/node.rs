@@ -51,6 +51,12 @@ pub fn play(mut arguments: impl Iterator<Item = OsString>) -> ExitCode {
         let mut line = String::new();
         BufReader::new(connection.try_clone().unwrap()).read_line(&mut line).unwrap();
         let words: Vec<&str> = line.split_whitespace().collect();
+        // The guard may kill this process before it runs again, so these are answered first.
+        if let ["stand-down" | "reset"] = words[..] {
+            writeln!(connection, "asked").unwrap();
+            runtime.block_on(obey(&words, &guard, &launcher));
+            continue;
+        }
         let answer = runtime.block_on(obey(&words, &guard, &launcher));
         writeln!(connection, "{answer}").unwrap();
     }
