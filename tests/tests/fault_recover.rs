@@ -156,7 +156,7 @@ fn one_of_two_goes_on_with_everything_that_was_acknowledged() {
     nothing_is_missing("recovered");
 
     wakes_up(&stage.cluster, lost);
-    // As docs/operations.md says: its copy is of the old registry.
+    // As docs/recovery.md says: its copy is of the old registry.
     let area = fs::OpenOptions::new().write(true).open(stage.place(lost, "meta")).unwrap();
     io::copy(&mut io::Read::take(io::repeat(0), 10_000_000), &mut &area).unwrap();
     joins_anew(&stage.cluster, left, lost);

@@ -49,7 +49,7 @@ const CONTROL: Known = Known {
     instead: &[("--web", NODE), ("--alert", NODE), ("--ib", NODE), ("--api", NODE)],
 };
 const NODE: &str =
-    "it is a part of the node: `systemctl restart tasuki` restarts that, and what runs goes on";
+    "it is a part of the node: `systemctl restart tasuki` restarts it, and moves this server's groups";
 const POWER: Known = Known {
     command: "clpdown",
     flags: &["-r", "-h="],

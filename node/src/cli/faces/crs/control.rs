@@ -60,8 +60,8 @@ const EVAL: Known = Known { command: "crsctl eval", flags: &["-n=", "-s=", "-f"]
 /// What `crsctl` can be told.
 const VERBS: &str =
     "status, start, stop, relocate, add, modify, delete, enable, disable, check, query, get, eval";
-const PARTS: &str = "the guard starts each part again by itself; `systemctl restart tasuki` restarts all, and what runs \
-                     goes on";
+const PARTS: &str = "the guard starts each part again by itself; `systemctl restart tasuki` restarts all, and moves this \
+                     server's groups";
 
 pub(super) async fn perform(context: &Context, words: &[String]) -> Result<ExitCode, AppError> {
     let word = |at: usize| words.get(at).map_or("", String::as_str);
