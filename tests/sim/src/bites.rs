@@ -60,7 +60,7 @@ pub const BITES: [Bite; 41] = [
     of("R9-budget", 3, "none", "clocks", 1, Some(8)),
     of("R9-margin", 3, "none", "clocks", 1, Some(8)),
     of("R9-bound", 3, "none", "detect-changes", 1, Some(6)),
-    of("R9-watchdog", 3, "none", "watchdogs", 1, Some(8)),
+    of("R9-watchdog", 3, "none", "watchdogs", 1, Some(12)),
     of("R9-expiry", 3, "none", "detect-changes", 1, Some(6)),
     of("R10", 3, "none", "mixed", 1, Some(4)),
     of("R10-tick", 3, "none", "leftovers", 1, Some(4)),
