@@ -5,7 +5,9 @@
 
 mod fault_addresses;
 mod fault_agents;
+mod fault_clone;
 mod fault_far;
+mod fault_guard;
 mod fault_hosts;
 mod fault_load;
 mod fault_mirror;
