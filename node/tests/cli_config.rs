@@ -115,7 +115,9 @@ async fn a_file_from_before_undoes_nobodys_change() {
         let refused = served.run(&[words, &[mine.to_str().unwrap()]].concat()).await;
         assert_eq!((refused.code, refused.err.contains("TSK-1728")), (Some(4), true), "{refused:?}");
         assert!(refused.err.contains("+comment = \"theirs still\""), "{}", refused.err);
-        assert!(refused.err.contains("operator root"), "{}", refused.err);
+        let user = nix::unistd::User::from_uid(nix::unistd::geteuid()).unwrap();
+        let operator = format!("operator {}", user.map(|user| user.name).unwrap_or_default());
+        assert!(refused.err.contains(&operator), "{}", refused.err);
     }
     assert_eq!(served.config(), before);
 

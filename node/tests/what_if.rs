@@ -292,13 +292,14 @@ async fn a_decision_is_made_again_online_and_offline_and_a_different_one_is_loud
     let (state, since_start) = (Arc::new(registry.0), Duration::from_secs(60));
     let decisions = decide(&Input { state: &state, fit: &fit, since_start });
     assert!(!decisions.is_empty());
-    let journal = Journal::start(Some(dir.clone()));
-    journal.keep(AT, &state, &fit, since_start, decisions.clone());
-    let mut other = decisions;
+    let mut other = decisions.clone();
     other[0].reason = Reason::StillWanted;
-    journal.keep(AT, &state, &fit, since_start, other);
-    while tasuki_actors::journal::list(&dir, 9).unwrap().len() < 2 {
-        tokio::task::yield_now().await;
+    for (earlier, round) in [decisions, other].into_iter().enumerate() {
+        // A journal for each round: after a slow write, a journal keeps the next rounds without their input.
+        Journal::start(Some(dir.clone())).keep(AT, &state, &fit, since_start, round);
+        while tasuki_actors::journal::list(&dir, 9).unwrap().len() == earlier {
+            tokio::task::yield_now().await;
+        }
     }
     for offline in [&[][..], &["--offline"]] {
         let list = run(data, &[&["replay", "--json"], offline].concat()).await;
