@@ -33,7 +33,8 @@ impl RaftNode {
     #[must_use]
     pub fn answers(&self, call: Call, from: Standing) -> Option<RaftId> {
         let admitted = self.is_told && self.door.admit(gate::Call::Append, from).is_ok();
-        (admitted && (self.door.follows(call, from.me) || planted::is(Planted::AckAnyTerm))).then_some(self.id)
+        (admitted && (self.door.follows(call, from.me) || planted::is(Planted::AckAnyTerm)))
+            .then_some(self.id)
     }
 
     /// Whether it answers its own.
