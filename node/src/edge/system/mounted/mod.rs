@@ -29,6 +29,8 @@ use self::{mounts::Mounted, users::User};
 const TRY_AGAIN: Duration = Duration::from_millis(200);
 /// Who was told to leave a mount is killed after this, or after half of the time that there is.
 const LEAVE_WITHIN: Duration = Duration::from_secs(5);
+/// An attempt to unmount that had less time than this says nothing about the disk.
+const SLOW_UNMOUNT: Duration = Duration::from_secs(1);
 
 /// What one kind of disks has mounted.
 #[derive(Debug)]
@@ -101,10 +103,16 @@ impl Mounts {
         loop {
             let (from, at) = (device.to_owned(), mount.to_owned());
             let tried = tokio::task::spawn_blocking(move || mounts::unmount(&from, &at));
-            let tried = timeout_at(until, tried).await.map_err(|_| AgentError::Timeout {
-                what: format!("TSK-1814: unmounting {}", mount.display()),
-                limit,
-            })?;
+            // A retry that the deadline cuts short has not hung: the mount is still in use.
+            let is_last_retry = told.is_some() && until < Instant::now() + SLOW_UNMOUNT;
+            let tried = match timeout_at(until, tried).await {
+                Ok(tried) => tried,
+                Err(_) if is_last_retry => Ok(Mounted::InUse),
+                Err(_) => {
+                    let what = format!("TSK-1814: unmounting {}", mount.display());
+                    return Err(AgentError::Timeout { what, limit });
+                }
+            };
             match tried.map_err(|error| failed("TSK-1814", error.to_string()))? {
                 Mounted::No => return Ok(()),
                 Mounted::InUse if Instant::now() + TRY_AGAIN < until => {
