@@ -52,6 +52,10 @@ pub fn unheard(status: &wire::ClusterStatusResponse) -> Option<String> {
         if !up || server.silent || !(server.voter || enough) {
             return Some(format!("{} is not up, silent, or has no vote", server.name));
         }
+        // After a reboot the registry has the old incarnation up until its lease has run out.
+        if server.name == status.seen_from && server.lease_left_ms.is_none() {
+            return Some(format!("{} has no lease yet", server.name));
+        }
         let normal = i32::from(wire::PathState::Normal);
         // A server has no path to itself.
         let poor = server.paths.iter().find(|path| path.state != normal);
