@@ -298,8 +298,16 @@ impl Cleaner {
             let (group, resource) = &name;
             let removed = match part {
                 Part::Processes => {
+                    let mut removed = target.cells.iter().try_for_each(Cell::remove);
+                    if removed.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::ResourceBusy) {
+                        // A program that the node was starting has entered the cgroup since it was empty.
+                        self.take(Event::Found {
+                            work: vec![(name, Work::Processes)],
+                            deadline: clock::now(),
+                        });
+                        continue;
+                    }
                     let cells = std::mem::take(&mut target.cells);
-                    let mut removed = cells.iter().try_for_each(Cell::remove);
                     if cells.iter().any(|cell| cell.part == confinement::Part::Main) {
                         removed = removed.and(self.programs.remove(group, resource));
                     }
