@@ -101,6 +101,8 @@ struct Running {
 
 impl Running {
     fn start() -> Self {
+        // A stalled disk ends leases, so the writes of earlier tests must not be flushed in the middle of this one.
+        nix::unistd::sync();
         let cluster = Cluster::start(Make::with_detect(Duration::from_secs(1)).unwrap()).unwrap();
         cluster.await_whole().unwrap();
         let (active, _) = cluster.active_and_leader().unwrap();
