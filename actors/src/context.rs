@@ -1,4 +1,5 @@
-//! What all actors of one node share: the ports, and what each of them publishes. No actor is named here.
+//! State shared by all actors of a node: the ports, and the values that actors publish. It refers to no
+//! actor.
 
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -39,12 +40,11 @@ use crate::{
 /// Events that a slow subscriber may lag behind.
 const EVENTS: usize = 1024;
 
-/// Where a registry is kept.
+/// Storage backend of the registry.
 #[derive(Clone, Debug)]
 pub enum StorePlace {
-    /// In this folder.
     Folder(PathBuf),
-    /// In memory: for simulations, in which time and faults of the disk are made.
+    /// For simulations, which inject disk latency and faults.
     Memory(MemoryDisk),
 }
 
@@ -54,43 +54,36 @@ impl From<PathBuf> for StorePlace {
     }
 }
 
-/// What a node is started with.
+/// Start-up parameters of a node.
 #[derive(Clone, Debug)]
 pub struct NodeOptions {
-    /// This server.
     pub server: ServerName,
-    /// Its place in Raft.
     pub raft_id: RaftId,
-    /// Its registry's lineage.
+    /// The cluster ID.
     pub lineage: Lineage,
-    /// The number of this start, durable and above all before on this machine.
+    /// Durable start counter, higher than in any earlier start on this machine.
     pub incarnation: Incarnation,
-    /// Where the registry's store is.
     pub store: StorePlace,
-    /// The folder of the journal of decisions; none is kept without one.
+    /// Directory of the decision journal; `None` disables the journal.
     pub journal: Option<PathBuf>,
-    /// The configuration that it was founded or joined with; the registry's own counts as soon as
-    /// there is one.
+    /// The configuration at init or join time. The registry's takes precedence once it exists.
     pub config: ClusterConfig,
-    /// The file that its founder made it from, as its operator wrote it.
+    /// The founder's configuration file, verbatim.
     pub text: Option<String>,
-    /// What it does in the cluster.
     pub role: Role,
     /// Whether this server founds the cluster.
     pub founder: bool,
-    /// The store was made before: an empty folder in its place is a lost store, which must not vote
-    /// under the old id (R23).
+    /// The store was created earlier, so an empty directory means a lost store, which must not vote under the
+    /// old id (R23).
     pub store_exists: bool,
-    /// What its program says of itself to the others.
+    /// The version information that this node advertises.
     pub speaks: Spoken,
 }
 
-/// Leading, as the lease table has it: an entry of this term has been applied (R3).
+/// Established leadership: an entry of this term has been applied (R3).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Leading {
-    /// The term.
     pub term: Term,
-    /// Since when.
     pub since: Timestamp,
     /// The servers whose lease is being renewed.
     pub fit: BTreeSet<ServerName>,
@@ -107,79 +100,72 @@ impl Leading {
     }
 }
 
-/// The tie-break of two: what the claim and the leader's care for the record share.
+/// Tie-break state of a two-node cluster, shared by the claim and by the leader's upkeep of the record.
 #[derive(Default)]
 pub struct TieBreakDesk {
-    /// What the tie-break waits for, while it is asked.
+    /// What a tie-break in progress is waiting for.
     pub waits: watch::Sender<Option<String>>,
-    /// What the record's place last answered; `None` where there is none, or nothing yet.
+    /// The latest answer of the record's store; `None` without a store or before the first answer.
     pub seen: watch::Sender<Option<TieBreakSeen>>,
-    /// Whoever changes the record holds this. Counts the claims: a leader writes nothing that it
-    /// read before one.
+    /// Held while changing the record. Counts claims, so that a leader never writes based on a read from
+    /// before a claim.
     pub turn: AsyncMutex<u64>,
 }
 
 /// Shared by all actors of one node.
 pub struct Context {
-    /// As started.
     pub options: NodeOptions,
-    /// This boot.
     pub boot: BootId,
-    /// What beats counts from here, so that a thread is woken once for all of it.
+    /// Common origin of all periodic timers, so that they share one thread wake-up.
     pub born: Instant,
-    /// The outside.
     pub ports: Ports,
-    /// Where its parts run.
     pub threads: Threads,
-    /// The registry as applied here.
+    /// The locally applied registry state.
     pub registry: watch::Sender<Arc<State>>,
-    /// The last log entry applied here.
+    /// Index of the last locally applied log entry.
     pub applied: watch::Sender<u64>,
-    /// Raft, while it runs.
+    /// `Some` while Raft runs.
     pub raft: watch::Sender<Option<RaftNode>>,
-    /// Signs of life of Raft's leader that are on their way.
+    /// Raft heartbeats in flight.
     pub signs: Signs,
-    /// Raft, as seen here.
     pub raft_status: watch::Sender<RaftStatus>,
-    /// The end of this server's lease, renewed at each beat.
+    /// Expiry of this server's lease, renewed with each heartbeat.
     pub lease: watch::Sender<Option<Timestamp>>,
-    /// How often it was gained or given back: for those to whom a renewal is no news.
+    /// Counts how often the lease was acquired or released, for subscribers that ignore renewals.
     pub lease_turns: watch::Sender<u64>,
-    /// The tie-break of two, as this server has it.
     pub tie_break: TieBreakDesk,
     /// This server's leadership, if it leads and may decide.
     pub leading: watch::Sender<Option<Leading>>,
-    /// This node's incarnation, if its guard held no lease at its start: of those before it nothing
-    /// runs any more (R21).
+    /// This node's incarnation, if the guard held no lease at its start: nothing from earlier incarnations
+    /// still runs (R21).
     pub stopped_before: Option<Incarnation>,
-    /// The incarnation that the registry knows; zero before.
+    /// The incarnation recorded in the registry; zero until then.
     pub incarnation: watch::Sender<Incarnation>,
-    /// What is believed of the others.
+    /// The failure detector's view of the other servers.
     pub view: watch::Sender<Arc<View>>,
-    /// What happens.
     pub events: broadcast::Sender<Event>,
-    /// What operators should know and the others do not know yet, the oldest first.
+    /// Alerts not yet replicated to the other servers, oldest first.
     pub alerts: watch::Sender<VecDeque<Alert>>,
-    /// When the synchronisation service last moved, in nanoseconds of the boot clock (O9).
+    /// Time of the sync service's last progress, in nanoseconds of the boot clock.
     pub sync_moved: AtomicU64,
-    /// What the second monitor says of the synchronisation service and the groups (R8).
+    /// The sync monitor's verdict on the sync service and the group actors (R8).
     pub healthy: AtomicBool,
-    /// This server has left: its node has nothing more to do.
+    /// Set when this server has left and the node can exit.
     pub left: watch::Sender<bool>,
-    /// The times that the synchronisation service goes by, once the lease actor has said them.
+    /// The timing in effect in the sync service, once the lease actor has published it.
     present: Mutex<Option<Timing>>,
     /// The servers whose leases this one renews, while it leads.
     renewed: Mutex<BTreeSet<ServerName>>,
-    /// Whether this server keeps still, where it leads: see the core's verdict.
+    /// Whether this server, if it leads, holds back its decisions: see the core's verdict.
     pub still: AtomicBool,
-    /// Of what comes by the hundred.
+    /// Limits bulk proposals.
     pub turns: Turns,
-    /// What this server decides while it leads, for replay.
+    /// This server's decisions as leader, for replay.
     pub journal: Journal,
 }
 
 impl Context {
-    /// Before anything has happened. `registry` is where it will be published as applied here.
+    /// `registry` is the channel on which the locally applied state will be published.
     #[must_use]
     pub fn new(
         options: NodeOptions,
@@ -219,13 +205,13 @@ impl Context {
         }
     }
 
-    /// This server.
+    /// This server's name.
     #[must_use]
     pub fn me(&self) -> &ServerName {
         &self.options.server
     }
 
-    /// The registry as applied here.
+    /// The locally applied registry state.
     #[must_use]
     pub fn state(&self) -> Arc<State> {
         self.registry.borrow().clone()
@@ -242,7 +228,7 @@ impl Context {
         config
     }
 
-    /// The names of all configured servers, without the rest of the configuration.
+    /// The names of all configured servers; cheaper than building the configuration.
     #[must_use]
     pub fn servers(&self) -> Vec<ServerName> {
         let state = self.registry.borrow();
@@ -252,21 +238,20 @@ impl Context {
         }
     }
 
-    /// The profile that was adopted at the start, while the registry as applied here is older.
+    /// The profile adopted at start-up, as long as it is newer than the local registry.
     #[must_use]
     pub fn newer_profile(&self, state: &State) -> Option<Arc<Profile>> {
         self.ports.profile.adopted().filter(|adopted| adopted.sequence > Profile::sequence_of(state))
     }
 
-    /// The times that the synchronisation service goes by. While the configured ones change, they are not
-    /// the same: see the core's `Times`, which the lease actor has.
+    /// The timing in effect in the sync service. It differs from the configured timing during a change: see
+    /// the core's `Times`, which the lease actor owns.
     #[must_use]
     pub fn present_timing(&self) -> Timing {
         let present = self.present.lock().unwrap_or_else(PoisonError::into_inner).clone();
         present.unwrap_or_else(|| self.timing())
     }
 
-    /// From now on these.
     pub fn set_present_timing(&self, timing: Timing) {
         *self.present.lock().unwrap_or_else(PoisonError::into_inner) = Some(timing);
     }
@@ -277,12 +262,11 @@ impl Context {
         self.renewed.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// As of now.
     pub fn set_renewed(&self, servers: BTreeSet<ServerName>) {
         *self.renewed.lock().unwrap_or_else(PoisonError::into_inner) = servers;
     }
 
-    /// All times, as configured.
+    /// The configured timing.
     #[must_use]
     pub fn timing(&self) -> Timing {
         let state = self.registry.borrow();
@@ -295,7 +279,7 @@ impl Context {
         }
     }
 
-    /// The shortest that they can become by themselves.
+    /// The shortest timing that automatic adaptation can reach.
     #[must_use]
     pub fn shortest_timing(&self) -> Timing {
         let timing = self.timing();
@@ -306,7 +290,7 @@ impl Context {
         Timing::automatic(allowed.map_or(knob::LEAST, |least| least.min(knob::LEAST)), timing.watchdog)
     }
 
-    /// The lease ends then, or is given back.
+    /// Sets the lease expiry; `None` releases the lease.
     pub fn set_lease(&self, end: Option<Timestamp>) {
         let held = self.holds_lease();
         self.lease.send_replace(end);
@@ -315,13 +299,12 @@ impl Context {
         }
     }
 
-    /// Whether the lease is held now.
     #[must_use]
     pub fn holds_lease(&self) -> bool {
         self.lease.borrow().is_some_and(|end| self.ports.clock.now() < end)
     }
 
-    /// Tells everybody what happened.
+    /// Logs an event and publishes it to subscribers.
     pub fn tell(&self, kind: &str, object: impl Into<String>, text: impl Into<String>) {
         let event = Event {
             at: self.ports.clock.wall(),
@@ -333,6 +316,6 @@ impl Context {
             revision: None,
         };
         tracing::info!(kind = %event.kind, object = %event.object, "{}", event.text);
-        let _ = self.events.send(event); // nobody may be listening
+        let _ = self.events.send(event); // there may be no subscriber
     }
 }

@@ -1,6 +1,6 @@
-//! Where the others are: as the configuration says now, not as it said when they became members of
-//! Raft. A server that moves is called at its new place from the moment on at which its configuration
-//! is applied here; the transport keeps the old one as a last resort.
+//! Resolves peer addresses from the current configuration, not from Raft's membership entries. A server's new
+//! address is used as soon as its configuration is applied locally; the transport keeps the old one as a
+//! fallback.
 
 use std::{
     collections::BTreeMap,
@@ -22,7 +22,7 @@ use crate::{
     ports::{PeerAddress, PeerError, PeerMethod, PeerTransport},
 };
 
-/// A transport that looks up where a server is before it calls.
+/// A transport that resolves the peer's address before each call.
 pub struct Directory {
     inner: Arc<dyn PeerTransport>,
     registry: watch::Receiver<Arc<State>>,
@@ -30,16 +30,15 @@ pub struct Directory {
     known: Mutex<Known>,
 }
 
-/// What was looked up last.
+/// Cached addresses.
 struct Known {
-    /// By the profile of this number; `None` as the node was started.
+    /// Sequence number of the profile they came from; `None` for the start-up configuration.
     sequence: Option<Revision>,
     places: BTreeMap<ServerName, PeerAddress>,
 }
 
 impl Directory {
-    /// Begins with the configuration that the node was started with, which the adopted profile has
-    /// brought up to date.
+    /// Starts from the start-up configuration, already updated from the adopted profile.
     #[must_use]
     pub fn new(
         inner: Arc<dyn PeerTransport>,
@@ -51,7 +50,7 @@ impl Directory {
         Self { inner, registry, adopted, known: Mutex::new(known) }
     }
 
-    /// Where a server is; where the caller believes it to be when no configuration names it.
+    /// Falls back to the caller's address for a server that is not configured.
     fn look_up(&self, to: &PeerAddress) -> PeerAddress {
         let registry = self.registry.borrow().clone();
         let sequence = Profile::sequence_of(&registry);

@@ -1,4 +1,4 @@
-//! Turns what others publish into messages, for as long as the actor lives.
+//! Forwards channel updates and timers to an actor's mailbox for the lifetime of the actor.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use tokio::{
     time::{Instant, sleep, sleep_until},
 };
 
-/// A task that ends with its owner.
+/// A task that is aborted on drop.
 pub struct Follow(JoinHandle<()>);
 
 impl Drop for Follow {
@@ -19,12 +19,11 @@ impl Drop for Follow {
 }
 
 impl Follow {
-    /// Does this for as long as its owner lives.
     pub fn task(task: impl Future<Output = ()> + Send + 'static) -> Self {
         Self(tokio::spawn(task))
     }
 
-    /// One message for each of these; those that came too fast are done without.
+    /// Sends one message per event, skipping events lost to lag.
     pub fn events<T, M>(
         mut events: broadcast::Receiver<T>,
         actor: ActorRef<M>,
@@ -48,7 +47,7 @@ impl Follow {
         })
     }
 
-    /// One message at every change of a watched value.
+    /// Sends one message per change of a watched value.
     pub fn changes<T, M>(
         mut watched: watch::Receiver<T>,
         actor: ActorRef<M>,
@@ -68,7 +67,7 @@ impl Follow {
         }))
     }
 
-    /// One message at once, and one at every beat as counted from `origin`; beats that were missed are not made up for.
+    /// Sends one message immediately, then one per interval counted from `origin`. Missed ticks are skipped.
     pub fn beats<M: Message>(
         origin: Instant,
         every: Duration,
@@ -83,17 +82,17 @@ impl Follow {
     }
 }
 
-/// How long until the next of the beats that are counted from `origin`.
+/// Time until the next tick counted from `origin`.
 pub fn until_beat(origin: Instant, every: Duration) -> Duration {
     let every = every.max(Duration::from_millis(1));
     every - Duration::from_nanos(u64::try_from(origin.elapsed().as_nanos() % every.as_nanos()).unwrap_or(0))
 }
 
-/// Tells an actor once that a time has come, which may be set anew as often as need be. It goes with its owner.
+/// A resettable one-shot timer that messages an actor. Cancelled on drop.
 pub struct Alarm(watch::Sender<Option<Instant>>);
 
 impl Alarm {
-    /// Set to no time yet.
+    /// Creates a disarmed timer.
     pub fn of<M: Message>(actor: ActorRef<M>, make: impl Fn() -> M + Send + 'static) -> Self {
         let (set, mut at) = watch::channel(None::<Instant>);
         tokio::spawn(async move {
@@ -119,7 +118,7 @@ impl Alarm {
         Self(set)
     }
 
-    /// After so long instead of what was set before; not at all, for nothing.
+    /// Replaces the deadline; `None` disarms the timer.
     pub fn set(&self, left: Option<Duration>) {
         self.0.send_replace(left.and_then(|left| Instant::now().checked_add(left)));
     }
@@ -133,7 +132,7 @@ mod tests {
     use super::*;
     use crate::mock;
 
-    /// Passes on when it was told.
+    /// Reports when each message arrives.
     struct Listener;
 
     impl Actor for Listener {

@@ -1,4 +1,4 @@
-//! What the rest of the node sees of the actor tree: named methods, no mailboxes.
+//! The interface of the actor tree to the rest of the node: methods instead of mailboxes.
 
 use std::{sync::Arc, time::Duration};
 
@@ -31,7 +31,7 @@ use crate::{
     supervise::TreeNode,
 };
 
-/// The actor tree of one node, from outside. Cheap to clone.
+/// Handle to a node's actor tree. Cheap to clone.
 #[derive(Clone)]
 pub struct NodeHandle {
     pub(crate) inner: Arc<Inner>,
@@ -44,13 +44,13 @@ impl NodeHandle {
         self.watch().borrow().clone()
     }
 
-    /// Follows the registry as this server applies it.
+    /// Watches the locally applied registry.
     #[must_use]
     pub fn watch(&self) -> watch::Receiver<Arc<State>> {
         self.inner.watch()
     }
 
-    /// The registry as of now: confirmed by a quorum (ReadIndex, R11), through the leader.
+    /// Linearizable read of the registry through the leader (ReadIndex, R11).
     ///
     /// # Errors
     /// When no quorum answers in time.
@@ -58,10 +58,10 @@ impl NodeHandle {
         self.inner.read().await
     }
 
-    /// Proposes a command, through the leader wherever it is.
+    /// Proposes a command, forwarding it to the leader if necessary.
     ///
     /// # Errors
-    /// Refused, no quorum, or unclear.
+    /// When the command is rejected, there is no quorum, or the outcome is unknown.
     pub async fn propose(
         &self,
         author: Author,
@@ -72,25 +72,24 @@ impl NodeHandle {
         self.inner.propose(author, command, reason, read).await
     }
 
-    /// What this server believes of the others.
+    /// This server's view of the other servers.
     #[must_use]
     pub fn view(&self) -> Arc<View> {
         self.inner.view()
     }
 
-    /// This node.
     #[must_use]
     pub fn status(&self) -> NodeStatus {
         self.inner.status()
     }
 
-    /// The voting files, as this server finds them.
+    /// The state of the voting files as seen from this server.
     #[must_use]
     pub fn voting_files(&self) -> Vec<FileView> {
         self.parts().sync.voting.views(self.context())
     }
 
-    /// Follows what happens.
+    /// Subscribes to this node's events.
     #[must_use]
     pub fn events(&self) -> broadcast::Receiver<Event> {
         self.inner.events()
@@ -109,16 +108,16 @@ impl NodeHandle {
         self.inner.serve_peer(from, method, body).await
     }
 
-    /// Asks a fencing device, from this server, whether it answers.
+    /// Tests a fencing device from this server.
     ///
     /// # Errors
-    /// Why it does not.
+    /// When the device does not respond.
     pub async fn test_fence(&self, device: &FenceName) -> Result<(), String> {
         fencing_actor::test_device(self.context(), &self.parts().sync.lease, device).await
     }
 
-    /// A program wants a lock, or joins a crew. `near`: it is on this server, and its connection ends with it; of any
-    /// other one only the end of what it was promised is certain.
+    /// Requests a lock or joins a crew. `near` means that the client is local, so a closed connection proves
+    /// that it has ended. For a remote client, only the expiry of its granted time proves that.
     ///
     /// # Errors
     /// As for [`NodeHandle::propose`].
@@ -132,7 +131,7 @@ impl NodeHandle {
         self.parts().crs.claims.enter(self.context(), by, place, says, near).await
     }
 
-    /// Gives the node the jobs of its machine. Only the first call counts.
+    /// Installs the local job manager. Only the first call has an effect.
     pub fn set_jobs(&self, jobs: Arc<dyn Jobs>) {
         self.parts().crs.claims.jobs.get_or_init(|| jobs);
     }
@@ -150,7 +149,7 @@ impl NodeHandle {
         self.parts().crs.claims.confine(self.context(), by, id, process).await
     }
 
-    /// For how long from now on a lock is held.
+    /// Returns how much longer the lock is guaranteed to be held.
     ///
     /// # Errors
     /// Refused unless the claim holds its lock.
@@ -158,26 +157,26 @@ impl NodeHandle {
         self.parts().crs.claims.renew(self.context(), id)
     }
 
-    /// A program gives its place back. When this answers, it is free.
+    /// Releases a claim. The release is committed when this returns.
     ///
     /// # Errors
-    /// As for [`NodeHandle::propose`]; refused when it was not there any more.
+    /// As for [`NodeHandle::propose`]; refused when the claim no longer exists.
     pub async fn give_back(&self, by: Author, id: ClaimId) -> Result<Accepted, RegistryError> {
         self.parts().crs.claims.leave(self.context(), by, id).await
     }
 
-    /// What operators should know and the other servers do not know yet.
+    /// Local alerts not yet replicated to the other servers.
     #[must_use]
     pub fn own_alerts(&self) -> Vec<Alert> {
         self.context().alerts.borrow().iter().cloned().collect()
     }
 
-    /// Tries every way in which people are told, from this server, and says what came back.
+    /// Tests every notification channel from this server and returns the results.
     pub async fn try_notices(&self) -> Vec<(Outlet, Result<String, String>)> {
         notice_actor::try_all(self.context()).await
     }
 
-    /// Tells everybody what happened outside of the tree.
+    /// Publishes an event that originated outside the actor tree.
     pub fn tell(&self, kind: &str, object: &str, text: &str) {
         self.context().tell(kind, object, text);
     }
@@ -193,34 +192,36 @@ impl NodeHandle {
         self.inner.tree().await
     }
 
-    /// The same as indented text.
+    /// The supervision tree as indented text.
     pub async fn tree(&self) -> String {
-        self.live_tree().await.map_or_else(|| "the tree does not answer\n".into(), |tree| tree.render())
+        self.live_tree()
+            .await
+            .map_or_else(|| "the supervision tree is not responding\n".into(), |tree| tree.render())
     }
 
-    /// Stops the node cleanly: hands its groups over, gives its lease back, stops every actor.
+    /// Stops the node cleanly: hands over its groups, releases its lease and stops every actor.
     pub async fn stop(&self) {
         self.inner.stop().await;
     }
 
-    /// Resolves when this server has left the cluster, asked to by whomever.
+    /// Resolves when this server has left the cluster, for any reason.
     pub async fn left(&self) {
         self.inner.left().await;
     }
 
-    /// Ends every actor at once, without leaving: for tests, and after the guard said so.
+    /// Stops every actor without leaving the cluster: for tests, and on the guard's order.
     pub async fn abandon(&self) {
         self.inner.abandon().await;
     }
 
-    /// What the actors share: for tests that reach past the handle.
+    /// For tests that bypass the handle.
     #[doc(hidden)]
     #[must_use]
     pub fn context(&self) -> &Arc<Context> {
         self.inner.context()
     }
 
-    /// What of the tree can be reached: for tests that reach past the handle.
+    /// For tests that bypass the handle.
     #[doc(hidden)]
     #[must_use]
     pub fn parts(&self) -> &Parts {

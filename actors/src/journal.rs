@@ -1,9 +1,8 @@
-//! The journal of this server's decisions: written beside the work, read by whoever asks.
+//! The journal of this server's placement decisions.
 //!
-//! A decision never waits for the disk: it is handed to a task of its own, which is started with the
-//! node and ends with it. Inputs are large; when the disk is slow only so many of them wait, and
-//! what was decided meanwhile is kept without its input. A crash may lose the last records: they
-//! explain, the truth is in the registry.
+//! A decision never waits for the disk: a background task, which lives as long as the node, writes it. Inputs
+//! are large, so only a few may queue; further decisions are recorded without their input. A crash may lose
+//! the last records. They are only diagnostic: the registry is authoritative.
 
 use std::{
     collections::BTreeSet,
@@ -31,20 +30,20 @@ use tokio::{
     time::Instant,
 };
 
-/// Records that are kept at least, as long as they fit.
+/// Minimum number of records retained, space permitting.
 const KEEP: usize = 2000;
-/// Bytes of one of the two files.
+/// Size limit of each of the two files.
 const BYTES: u64 = 32 << 20;
-/// Inputs that wait for the disk at most.
+/// Maximum number of inputs queued for writing.
 const WAITING: usize = 16;
-/// An input that costs more than this is followed by a pause of so many times its cost, in which rounds
-/// are kept without theirs: explaining what is decided must not keep anybody from deciding.
+/// After a write that takes longer than this, inputs are dropped for `REST` times the excess, so that
+/// journalling does not slow down placement.
 const CHEAP: Duration = Duration::from_millis(20);
 const REST: u32 = 20;
-/// The kind of decision that is kept here.
+/// The record kind of placement decisions.
 const PLACEMENT: &str = "placement";
 
-/// A round of deciding on its way to the disk.
+/// A placement round queued for writing.
 struct Round {
     at: WallTime,
     input: Option<(Arc<State>, BTreeSet<ServerName>, Duration, OwnedSemaphorePermit)>,
@@ -52,7 +51,7 @@ struct Round {
     decisions: Vec<Decision>,
 }
 
-/// Where placement leaves what it decided.
+/// The writing side of the journal.
 #[derive(Debug)]
 pub struct Journal {
     rounds: mpsc::UnboundedSender<Round>,
@@ -60,7 +59,7 @@ pub struct Journal {
 }
 
 impl Journal {
-    /// Starts the task that writes to `dir`; without one nothing is kept.
+    /// Starts the task that writes to `dir`; `None` disables the journal.
     #[must_use]
     pub fn start(dir: Option<PathBuf>) -> Self {
         let (rounds, mut to_write) = mpsc::unbounded_channel::<Round>();
@@ -85,11 +84,11 @@ impl Journal {
                 open = match written {
                     Ok(Ok(journal)) => Some(journal),
                     Ok(Err(error)) => {
-                        tracing::warn!(%error, "a decision was not kept for replay");
+                        tracing::warn!(%error, "cannot record a decision for replay");
                         None
                     }
                     Err(error) => {
-                        tracing::warn!(%error, "the journal of decisions is opened anew");
+                        tracing::warn!(%error, "reopening the decision journal");
                         None
                     }
                 };
@@ -98,7 +97,7 @@ impl Journal {
         Self { rounds, inputs: Arc::new(Semaphore::new(WAITING)) }
     }
 
-    /// Keeps a round; never waits.
+    /// Records a round without blocking.
     pub fn keep(
         &self,
         at: WallTime,
@@ -110,7 +109,7 @@ impl Journal {
         self.keep_damped(at, state, fit, &BTreeSet::new(), since_start, decisions);
     }
 
-    /// Keeps a round with the servers that were under flap damping, which a replay needs.
+    /// Also records the servers under flap damping, which a replay needs.
     pub(crate) fn keep_damped(
         &self,
         at: WallTime,
@@ -133,7 +132,7 @@ fn record(round: Round) -> Result<journal::Decision, StoreError> {
     let json = |made: Result<serde_json::Value, serde_json::Error>| {
         made.map_err(|error| StoreError::Io {
             what: "write",
-            path: "the journal of decisions".into(),
+            path: "the decision journal".into(),
             source: error.into(),
         })
     };
@@ -150,7 +149,7 @@ fn record(round: Round) -> Result<journal::Decision, StoreError> {
     })
 }
 
-/// What a round was about: its groups, when they are few.
+/// The subject of a round: its groups, or their number if there are many.
 fn about(decisions: &[Decided]) -> String {
     let groups: BTreeSet<&GroupName> = decisions.iter().filter_map(|d| group_of(&d.command)).collect();
     match groups.len() {
@@ -170,18 +169,16 @@ fn group_of(command: &Command) -> Option<&GroupName> {
     }
 }
 
-/// A round of deciding that was kept.
+/// A recorded placement round.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
-    /// Its number on the server that decided.
+    /// Sequence number on the server that decided.
     pub id: u64,
-    /// When, by that server's clock.
+    /// By that server's clock.
     pub at: WallTime,
-    /// What it was about.
     pub about: String,
-    /// What was decided, and why.
     pub decisions: Vec<Decided>,
-    /// Its input was kept: it can be decided again.
+    /// The input was recorded, so the round can be replayed.
     pub has_input: bool,
 }
 
@@ -197,21 +194,21 @@ pub fn list(dir: &Path, limit: usize) -> Result<Vec<Entry>, StoreError> {
             id: one.id,
             at: one.at,
             about: one.about,
-            // Decisions of another version that this one cannot read are listed without them.
+            // Decisions written by an incompatible version are listed as empty.
             decisions: serde_json::from_value(one.outcome).unwrap_or_default(),
             has_input: one.has_input,
         })
         .collect())
 }
 
-/// One round with its input, while it is kept.
+/// One round with its input, if still retained.
 ///
 /// # Errors
 /// When the journal cannot be read, or another version wrote the record.
 pub fn find(dir: &Path, id: u64) -> Result<Option<(Entry, Option<RecordedInput>)>, StoreError> {
     let Some(one) = journal::find(dir, id)?.filter(|one| one.kind == PLACEMENT) else { return Ok(None) };
     let unreadable = |error: serde_json::Error| StoreError::Io {
-        what: "understand a record of",
+        what: "parse a record of",
         path: dir.to_owned(),
         source: error.into(),
     };
@@ -272,7 +269,7 @@ mod tests {
         let (created, modified, at) = Default::default();
         state.mode = Some(Item { value: mode, created, modified, at });
         let state = Arc::new(state);
-        // The task has had no turn yet: all of these wait.
+        // The task has not run yet, so all of these queue.
         for _ in 0..WAITING + 5 {
             journal.keep(WallTime(7), &state, &BTreeSet::new(), Duration::ZERO, vec![assign("web")]);
         }

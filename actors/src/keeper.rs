@@ -1,6 +1,6 @@
-//! Keeps a supervisor's children in step with the registry: one for each of what is configured.
+//! Reconciles a supervisor's children with the registry: one child per configured object.
 //!
-//! Started beside that supervisor; owns nothing that a restart loses.
+//! The reconciler runs as a sibling of that supervisor and holds no state that a restart would lose.
 
 use std::sync::Arc;
 
@@ -14,23 +14,21 @@ use crate::{
     supervise::{Child, Slot},
 };
 
-/// Time to compare: the registry has changed, or a child that was still needed is not any more.
+/// Triggers reconciliation: the registry has changed, or a child is no longer needed.
 #[derive(Debug)]
 pub struct Look;
 
 type Compare = Box<dyn FnMut() + Send>;
 
-/// The actor.
 pub struct Keeper;
 
-/// Its state.
 pub struct State {
     compare: Compare,
     _registry: Follow,
 }
 
-/// The keeper's row in the table. What `make` makes, at every start anew, starts what is configured and has no
-/// actor, and ends what is configured no more.
+/// The reconciler's child spec. At every start, `make` builds the function that starts missing children and
+/// stops obsolete ones.
 pub fn keeper<F: FnMut() + Send + 'static>(
     name: &str,
     context: &Arc<Context>,

@@ -1,24 +1,24 @@
 //! The supervision tree of one node: the only crate with actors.
 //!
 //! ```text
-//! ohas                      the high-availability services; one for one
-//!  ├ events                 what happens, for people and subscribers
+//! ohas                      root supervisor (high-availability services); one for one
+//!  ├ events                 events, alerts and notifications
 //!  ├ registry               raft → members → presence; rest for one
 //!  ├ profile                keeps the signed profile in step with the registry
 //!  ├ sync                   links, gossip, arbiter, lease
-//!  ├ sync_monitor           the second pair of eyes
-//!  ├ mirrors                one actor a mirrored volume with a copy here
-//!  └ crs                    the resource services
+//!  ├ sync_monitor           detects a hung sync service or group actor
+//!  ├ mirrors                one actor per mirrored volume with a local replica
+//!  └ crs                    cluster resource services
 //!     ├ placement           decides on the Raft leader
-//!     ├ agents              per role and user: one actor a resource
-//!     ├ groups              one actor an ownership
-//!     ├ monitors            one actor a monitor
-//!     └ claims              gives back what programs had that are gone
+//!     ├ agents              per role and user: one actor per resource
+//!     ├ groups              one actor per owned group
+//!     ├ monitors            one actor per monitor
+//!     └ claims              releases the locks and crew memberships of departed clients
 //! ```
 //!
-//! The folders below `ohas` are this tree. Actors translate messages to events of the core's
-//! machines, and perform the actions that come back; what they need from outside is in [`ports`].
-//! Whatever one of them loses at a restart is evidence: truth is in the registry, and what runs is
+//! The modules below `ohas` follow this tree. Actors translate messages to events of the core's
+//! state machines and perform the resulting actions; they reach the outside through [`ports`].
+//! A restarted actor loses only observations: the registry is authoritative, and running resources are
 //! probed and adopted.
 #![forbid(unsafe_code)]
 

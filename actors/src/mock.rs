@@ -1,5 +1,5 @@
-//! A node for the tests of single actors. Its registry is real, and in memory; its ports lead to a machine on
-//! which happens what the test says. Time is paused: it passes when nobody has anything to do.
+//! A fixture for testing single actors: a real in-memory registry, and ports backed by a fake machine that
+//! the test controls. Time is paused and advances only when all tasks are idle.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -39,7 +39,7 @@ use crate::{
     threads::Threads,
 };
 
-/// The servers kiki and lala, which have these networks and beat on each of them.
+/// Two servers, kiki and lala, with a heartbeat on each of these networks.
 pub fn config(networks: &[(&str, u8, NetworkUse)]) -> ClusterConfig {
     let server = |number: u8| ServerConfig {
         number: number.into(),
@@ -92,12 +92,12 @@ pub fn with_a_group() -> ClusterConfig {
     }
 }
 
-/// What the actors of kiki share, in a cluster that is configured so. No actor runs yet.
+/// The context of kiki, with no actor running yet.
 pub fn node(config: ClusterConfig, machine: &Arc<Machine>) -> Arc<Context> {
     node_with(config, machine, |_| {})
 }
 
-/// As [`node`], with another port here or there.
+/// As [`node`], with some ports replaced.
 pub fn node_with(
     config: ClusterConfig,
     machine: &Arc<Machine>,
@@ -134,24 +134,23 @@ pub fn node_with(
     Arc::new(Context::new(options, ports, Threads::default(), watch::Sender::default()))
 }
 
-/// Founds the registry: from here on what is proposed is applied. It ends with the test.
+/// Bootstraps the registry, so that proposals are applied.
 pub async fn found(context: &Arc<Context>) {
     start(RaftActor, context.clone()).await;
     let mut registry = context.registry.subscribe();
     registry.wait_for(|state| state.lineage.is_some()).await.expect("the registry is founded");
 }
 
-/// Starts one actor.
 pub async fn start<A: Actor>(actor: A, arguments: A::Arguments) -> ActorRef<A::Msg> {
     Actor::spawn(None, actor, arguments).await.expect("the actor starts").0
 }
 
-/// An operator's command.
+/// Proposes a command as an operator.
 pub async fn tell(context: &Arc<Context>, command: Command) -> Result<Accepted, RegistryError> {
     propose(context, Author::Operator("test".into()), command, None, Vec::new()).await
 }
 
-/// The node of a server has started, for the first time; others join before.
+/// Records the first start of a server's node, joining the server first if it is a peer.
 pub async fn up(context: &Arc<Context>, server: &str) {
     let server = ServerName::from(server);
     if server != *context.me() {
@@ -164,67 +163,62 @@ pub async fn up(context: &Arc<Context>, server: &str) {
     tell(context, Command::ServerStarted { server, incarnation, boot }).await.expect("it has started");
 }
 
-/// This server leads, and renews the leases of these.
+/// Makes this server the leader, renewing the leases of `fit`.
 pub fn lead(context: &Context, fit: &[&str]) {
     let fit = fit.iter().map(|server| (*server).into()).collect();
     let (term, since) = (context.raft_status.borrow().term, context.ports.clock.now());
     context.leading.send_replace(Some(Leading { term, since, fit, resting: BTreeSet::new() }));
 }
 
-/// Until nobody has anything to do at this moment.
+/// Waits until all tasks are idle.
 pub async fn settle() {
     tokio::time::sleep(Duration::from_millis(1)).await;
 }
 
-/// A resource.
 type Which = (GroupName, ResourceName);
 
-/// See the module.
+/// A fake that implements the ports.
 pub struct Machine {
     began: Instant,
     inner: Mutex<Inner>,
 }
 
-/// What the test says, and what was done.
+/// The fake's scripted behaviour and recorded calls.
 #[derive(Default)]
 pub struct Inner {
-    /// What the actors had done, in order.
+    /// The actors' calls, in order.
     pub log: Vec<String>,
-    /// The end of the lease, as the guard has it.
+    /// Lease expiry as known to the guard.
     pub lease: Option<Timestamp>,
-    /// What runs, and who is told of its end.
+    /// Running resources, with the subscribers to their exit.
     pub running: BTreeMap<Which, Vec<oneshot::Sender<String>>>,
-    /// Starts do not come to an end.
     pub starts_hang: bool,
-    /// What programs that look end with, one after the other; with success when there is no more.
+    /// Exit codes of successive probe commands; 0 once empty.
     pub exit_codes: VecDeque<i32>,
-    /// The datagrams that were sent.
     pub sent: Vec<(ServerName, NetworkName, Vec<u8>)>,
-    /// What the others have written into the voting files.
+    /// The other servers' blocks in the voting files.
     pub blocks: Vec<DiskBeat>,
 }
 
 impl Machine {
-    /// Nothing runs.
     pub fn new() -> Arc<Self> {
         Arc::new(Self { began: Instant::now(), inner: Mutex::default() })
     }
 
-    /// To look, and to say what happens.
     pub fn inner(&self) -> MutexGuard<'_, Inner> {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What was done since this was asked last.
+    /// Drains the call log.
     pub fn done(&self) -> Vec<String> {
         std::mem::take(&mut self.inner().log)
     }
 
-    /// A program dies by itself.
+    /// Simulates a crash of a resource's process.
     pub fn kill(&self, group: &str, resource: &str) {
         let told = self.inner().running.remove(&(group.into(), resource.into()));
         for tell in told.expect("it runs") {
-            let _ = tell.send("killed".into()); // who asked may not want to know any more
+            let _ = tell.send("killed".into()); // the receiver may be gone
         }
     }
 
@@ -235,7 +229,7 @@ impl Machine {
 
 impl Clock for Machine {
     fn now(&self) -> Timestamp {
-        // It has been up for an hour.
+        // One hour of uptime.
         Timestamp(0) + Duration::from_secs(3600) + self.began.elapsed()
     }
 

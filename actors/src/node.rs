@@ -1,4 +1,4 @@
-//! One node: the shared context, the root of the tree, and the router of datagrams.
+//! Starts a node: the shared context, the root supervisor and the datagram router.
 
 use std::{sync::Arc, time::Duration};
 
@@ -46,10 +46,10 @@ pub struct Inner {
     tasks: Mutex<Vec<JoinHandle<()>>>,
 }
 
-/// As [`start_on`], with everything on the runtime of whoever calls.
+/// As [`start_on`], with everything on the caller's runtime.
 ///
 /// # Errors
-/// As there.
+/// As for [`start_on`].
 pub async fn start(options: NodeOptions, ports: Ports) -> Result<(NodeHandle, JoinHandle<()>), String> {
     start_on(options, ports, Threads::default()).await
 }
@@ -84,7 +84,7 @@ pub async fn start_on(
     Ok((NodeHandle { inner: Arc::new(inner) }, ended))
 }
 
-/// What kept the first part from starting, without the supervisors in between.
+/// The root cause of a start failure, without the intermediate supervisors.
 fn cause(error: &SpawnErr) -> String {
     match error {
         SpawnErr::StartupFailed(inner) => match inner.downcast_ref::<SpawnErr>() {
@@ -95,8 +95,8 @@ fn cause(error: &SpawnErr) -> String {
     }
 }
 
-/// Hands every datagram to the actor it is for. A task of its own: its receiver outlives actors. What is for Raft
-/// is answered from its threads, the `registry`'s.
+/// Routes each datagram to its actor. This is a separate task because the receiver outlives actors. Raft
+/// heartbeats are answered on the `registry` runtime.
 async fn route(
     context: Arc<Context>,
     parts: sync::Parts,
@@ -146,12 +146,14 @@ async fn route(
             Ok(LinkMessage::Present { call, me }) => {
                 parts.lease.cast(LeaseMsg::Roll(RollEvent::Present(me, from, call)));
             }
-            Err(error) => tracing::debug!(%from, %error, "a datagram of another version"),
+            Err(error) => {
+                tracing::debug!(%from, %error, "cannot decode a datagram, probably from another version")
+            }
         }
     }
 }
 
-/// One that is not answered comes by a call.
+/// Acknowledges a Raft heartbeat. The leader resends an unacknowledged one by RPC.
 async fn answer_sign(context: Arc<Context>, (from, path): PathKey, number: u64, body: Vec<u8>) {
     let Some(raft) = context.raft.borrow().clone() else { return };
     match raft.serve_sign(&body).await {
@@ -159,7 +161,7 @@ async fn answer_sign(context: Arc<Context>, (from, path): PathKey, number: u64, 
             let answer = LinkMessage::Signed { number, body: answer.to_vec() };
             send_over(&context, &from, &path, &answer);
         }
-        Err(error) => tracing::debug!(%from, %error, "a leader's sign of life is not answered"),
+        Err(error) => tracing::debug!(%from, %error, "cannot acknowledge a Raft heartbeat"),
     }
 }
 
@@ -241,7 +243,7 @@ impl Inner {
                 && !state.may_propose(from, &proposal.command)
             {
                 let what = &proposal.command;
-                return Err(PeerError::Refused(format!("{from} is a witness, and may not say: {what}")));
+                return Err(PeerError::Refused(format!("{from} is a witness and may not propose: {what}")));
             }
         }
         raft.serve_peer(method, &body).await
@@ -254,14 +256,13 @@ impl Inner {
         }
     }
 
-    /// Leaves in order when there is a quorum. Without one the lease ends by itself, and the guard
-    /// stops what runs.
+    /// Leaves gracefully if there is a quorum. Otherwise the lease expires and the guard stops the resources.
     pub async fn stop(&self) {
         let me = self.context.me().clone();
         let command = Command::ServerLeave { server: me.clone(), after: AfterStop::Nothing };
         let left = propose::propose(&self.context, Author::Server(me), command, None, Vec::new()).await;
         if let Err(error) = left {
-            tracing::warn!(%error, "stopping without the cluster");
+            tracing::warn!(%error, "cannot leave the cluster gracefully; stopping anyway");
             self.parts.presence.cast(PresenceMsg::Leave(AfterStop::Nothing));
         }
     }
@@ -271,7 +272,7 @@ impl Inner {
         let _ = self.context.left.subscribe().wait_for(|left| *left).await;
     }
 
-    /// Ends every actor at once, without leaving: for tests, and after the guard said so.
+    /// Stops every actor without leaving the cluster: for tests, and on the guard's order.
     pub async fn abandon(&self) {
         let _ = self.root.stop_and_wait(None, Some(Duration::from_secs(5))).await;
         for task in self.tasks.lock().await.drain(..) {

@@ -1,4 +1,4 @@
-//! What programs that are connected to this node have of locks and crews, and what they are told.
+//! The locks and crew memberships of this node's clients, and the status updates sent to them.
 
 use std::{
     collections::BTreeMap,
@@ -26,9 +26,9 @@ use crate::{
     supervise::Slot,
 };
 
-/// A node that has just started is known to the registry after so long, or something is wrong.
+/// Timeout for a newly started node to be registered.
 const PRESENTED: Duration = Duration::from_secs(10);
-/// The shortest interval between two messages that say the same.
+/// Minimum interval between two identical updates.
 const SOONEST: Duration = Duration::from_millis(2);
 
 /// The root of a job's process tree.
@@ -60,11 +60,12 @@ pub enum ConfineError {
     Process(String),
 }
 
-/// The claims of programs that are connected here; of those that were, until when they may believe in them.
+/// The claims of connected clients (`None`), and of disconnected ones with the time until which they may
+/// still act on them.
 #[derive(Default)]
 pub struct Claims {
     here: Mutex<BTreeMap<ClaimId, Option<Timestamp>>>,
-    /// The end of the latest promise that [`Claims::renew`] made. Locked only while `here` is.
+    /// Expiry of the latest grant made by [`Claims::renew`]. Locked only while `here` is.
     renewed: Mutex<BTreeMap<ClaimId, Timestamp>>,
     pub(crate) jobs: OnceLock<Arc<dyn Jobs>>,
     pub(super) actor: Slot<ClaimsMsg>,
@@ -79,10 +80,10 @@ impl Claims {
         self.renewed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A program wants a place.
+    /// Requests a lock or joins a crew.
     ///
     /// # Errors
-    /// As for every proposal. What becomes of it later all the same is given back.
+    /// As for any proposal. A claim that is committed after an error is released again.
     pub async fn enter(
         self: &Arc<Self>,
         context: &Arc<Context>,
@@ -113,11 +114,11 @@ impl Claims {
             pin(context, by, stay.place.clone(), id).await?;
         }
         let applied = stay.registry.wait_for(|registry| registry.revision >= accepted.revision).await;
-        applied.map_err(|_| RegistryError::NoQuorum("this node ends".to_owned()))?;
+        applied.map_err(|_| RegistryError::NoQuorum("this node is shutting down".to_owned()))?;
         Ok(stay)
     }
 
-    /// For how long from now on a lock is held. The caller counts that from when it asked.
+    /// Returns how much longer the lock is held. The caller counts from when it sent the request.
     ///
     /// # Errors
     /// Refused unless the claim holds its lock.
@@ -170,10 +171,10 @@ impl Claims {
         }
     }
 
-    /// A program gives its place back. Its job, if it has one, is killed first.
+    /// Releases a claim, first killing its job if it has one.
     ///
     /// # Errors
-    /// As for every proposal; refused when the place was lost before.
+    /// As for any proposal; refused when the claim was already lost.
     pub async fn leave(
         &self,
         context: &Arc<Context>,
@@ -201,7 +202,7 @@ fn place_of(context: &Context, registry: &Registry, id: ClaimId) -> Result<Place
 }
 
 fn standing(context: &Context, registry: &Registry, place: &Place, id: ClaimId) -> Standing {
-    // A server that leaves tells its programs first.
+    // A leaving server notifies its clients first.
     match leaving::decide(registry, context.me()) {
         Leave::Stays => registry.claims.standing(place, id),
         Leave::Waits(_) | Leave::Goes(_) => Standing::Nowhere,
@@ -225,20 +226,19 @@ async fn until_presented(context: &Context, incarnation: Incarnation) -> Result<
     let known = timeout(PRESENTED, presented.wait_for(|known| *known == incarnation)).await;
     match known {
         Ok(Ok(_)) => Ok(()),
-        _ => Err(RegistryError::NoQuorum("the registry does not know yet that this node has started".into())),
+        _ => Err(RegistryError::NoQuorum("this node has not registered with the cluster yet".into())),
     }
 }
 
-/// What a program is told.
+/// A status update for a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Claimed {
-    /// How it stands.
     pub word: Word,
-    /// Who is in the crew; or who holds the lock, and who waits before this one and itself.
+    /// The members of the crew, or the lock's queue from the holder up to and including this claim.
     pub all: Vec<Claim>,
 }
 
-/// A program's place, for as long as this is kept.
+/// A client's claim, released on drop.
 pub struct Stay {
     context: Arc<Context>,
     claims: Arc<Claims>,
@@ -246,27 +246,27 @@ pub struct Stay {
     place: Place,
     id: ClaimId,
     near: bool,
-    /// The end of what it was told to be its own.
+    /// Expiry of the latest grant sent to the client.
     promised: Option<Timestamp>,
     told: Option<(Claimed, Timestamp)>,
 }
 
 impl Stay {
-    /// How its claim is named.
     #[must_use]
     pub fn id(&self) -> ClaimId {
         self.id
     }
 
-    /// What there is to tell: at once when it has changed, and again in time before a promise ends. Nothing comes
-    /// after [`Word::Lost`].
+    /// The next update: immediately on a change, and again in time before the grant expires. [`Word::Lost`]
+    /// is the last.
     pub async fn next(&mut self) -> Claimed {
         loop {
             let (claimed, now) = self.look();
             let again = self.context.timing().lease / 4;
             let due = match &self.told {
                 Some((told, at)) if is_same(told, &claimed) => {
-                    // A promise is short while the lease waits for an election, and must be extended before it ends.
+                    // Grants are short while the lease waits for an election, and must be extended before
+                    // they expire.
                     let promised =
                         if let Word::Yours { span, .. } = told.word { span } else { Duration::MAX };
                     again.min(promised / 3).max(SOONEST).saturating_sub(now.since(*at))
@@ -277,12 +277,12 @@ impl Stay {
                 return self.say(claimed, now);
             }
             let left = if let Word::Yours { span, .. } = claimed.word { span } else { due };
-            // A node that ends takes its lease with it: the rest of it is waited out.
+            // If the node is ending, its lease is no longer renewed: wait out the remainder.
             let _whatever_came = timeout(due.min(left), self.registry.changed()).await;
         }
     }
 
-    /// How it stands now.
+    /// The current status.
     pub fn now(&mut self) -> Claimed {
         let (claimed, now) = self.look();
         self.say(claimed, now)
@@ -314,7 +314,7 @@ impl Stay {
     }
 }
 
-/// But for how long it is promised.
+/// Compares two updates, ignoring the duration of the grant.
 fn is_same(told: &Claimed, now: &Claimed) -> bool {
     let words = match (told.word, now.word) {
         (Word::Yours { token: before, .. }, Word::Yours { token, .. }) => before == token,
@@ -325,8 +325,9 @@ fn is_same(told: &Claimed, now: &Claimed) -> bool {
 
 impl Drop for Stay {
     fn drop(&mut self) {
-        // A remote holder relies on promises that this node cannot take back, and counts them on its own clock. It needs
-        // time to stop afterwards, as the guard does, and so does a holder that was told that it has lost its place.
+        // A remote holder relies on grants that this node cannot revoke, and times them on its own clock. It
+        // then needs time to stop, as the guard does, and so does a holder that was notified of losing its
+        // claim.
         let timing = self.context.timing();
         let is_lost = matches!(&self.told, Some((Claimed { word: Word::Lost, .. }, _)));
         let stopped = self.context.ports.clock.now() + timing.guard_budget;

@@ -1,7 +1,7 @@
-//! Gives back what programs had of locks and crews that are gone, each after its job has ended (R41).
+//! Releases the locks and crew memberships of disconnected clients, each after its job has ended (R41).
 //!
-//! Started by the resource services; owns which claims are being given back. Lost at a restart: nothing; what is
-//! still in the registry is found again.
+//! Started by `crs`; tracks the releases in progress. A restart loses nothing: the remaining claims are found
+//! in the registry.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -21,30 +21,28 @@ use crate::{
     propose::propose,
 };
 
-/// What it is told.
 #[derive(Debug)]
 pub enum ClaimsMsg {
-    /// The registry has changed, a program has gone, or time has passed.
+    /// The registry has changed, a client has disconnected, or the timer has fired.
     Look,
-    /// One was given back, or could not be.
+    /// A release has finished, successfully or not.
     Done(ClaimId),
     /// A claim stays because its job has not ended, and why.
     JobLeft(ClaimId, String),
 }
 
-/// The actor.
 pub struct ClaimsActor;
 
-/// Its state.
 pub struct State {
     context: Arc<Context>,
     claims: Arc<Claims>,
     under_way: BTreeSet<ClaimId>,
     /// The claims whose job was reported as not ending.
     reported: BTreeSet<ClaimId>,
-    /// When this actor started, and the lease that the guard held then. They bound what earlier nodes promised.
+    /// When this actor started, and the lease that the guard held then. They bound the grants of earlier
+    /// nodes.
     started: (Timestamp, Option<Timestamp>),
-    /// Set while something is to be given back, now or later.
+    /// Armed while any release is pending.
     again: Alarm,
     _follow: Follow,
 }
@@ -76,7 +74,7 @@ impl Actor for ClaimsActor {
     ) -> Result<(), ActorProcessingErr> {
         match message {
             ClaimsMsg::Look => state.look(&me),
-            // What could not be given back is tried again at the next look.
+            // A failed release is retried at the next pass.
             ClaimsMsg::Done(id) => {
                 state.under_way.remove(&id);
                 state.reported.remove(&id);
@@ -109,7 +107,7 @@ impl State {
         let mut left_behind = {
             let mut here = self.claims.here();
             let left_behind = registry.claims.left_behind(node, &here, now);
-            // One that comes into the registry only now is nobody's all the same.
+            // A claim that reaches the registry after this has no owner, and is released too.
             here.retain(|_, until| until.is_none_or(|until| now < until));
             let waits = has_inherited || !left_behind.is_empty() || here.values().any(Option::is_some);
             self.again.set(waits.then(|| self.context.timing().path_lost));
@@ -131,7 +129,7 @@ impl State {
                 let author = Author::Server(context.me().clone());
                 let command = Command::Claim { command: ClaimCommand::Leave { place, id } };
                 if let Err(error) = propose(&context, author, command, None, Vec::new()).await {
-                    tracing::debug!(%error, "a program's place could not be given back yet");
+                    tracing::debug!(%error, "cannot release a claim yet");
                 }
                 let _ = me.cast(ClaimsMsg::Done(id));
             });

@@ -1,5 +1,5 @@
-//! The resource services: placement (on the leader), the groups that this server owns, the agents
-//! that run their resources, the monitors that look at them, and what programs have of locks and crews.
+//! `crs`, the cluster resource services (the name follows Oracle Clusterware): placement on the leader, the
+//! groups that this server owns, their resources and monitors, and the clients' locks and crews.
 
 pub mod agents;
 pub mod claims;
@@ -25,21 +25,18 @@ use crate::{
     supervise::{Child, Intensity, Slot, Strategy, SupervisorSpec},
 };
 
-/// What comes and goes here. Agents know no groups, and groups no monitors.
+/// Handles to the dynamic children. Agents do not depend on groups, nor groups on monitors.
 #[derive(Clone)]
 pub struct Parts {
-    /// The resources' actors.
     pub agents: Arc<Agents>,
-    /// The groups' actors.
     pub groups: Arc<Groups>,
-    /// The monitors' actors.
     pub monitors: Arc<Monitors>,
-    /// What programs on this server have of locks and crews.
+    /// The locks and crew memberships of this server's clients.
     pub claims: Arc<Claims>,
 }
 
 impl Parts {
-    /// None yet. Monitors look at these volumes.
+    /// `mirrors` serves the monitors of mirrored disks.
     #[must_use]
     pub fn new(mirrors: MirrorsHandle) -> Self {
         let agents = Arc::new(Agents::default());
@@ -49,7 +46,7 @@ impl Parts {
     }
 }
 
-/// The table.
+/// The supervisor spec.
 pub fn children(context: &Arc<Context>, parts: &Parts) -> SupervisorSpec {
     let (a, b, c, d) = (context.clone(), context.clone(), context.clone(), context.clone());
     let (e, f, g) = (context.clone(), context.clone(), context.clone());

@@ -1,7 +1,7 @@
-//! Drives the placement decision. Acts on the Raft leader only, once its term is confirmed (R3).
+//! Runs placement and proposes its decisions. Acts only on the Raft leader, once its term is confirmed (R3).
 //!
-//! Started by the resource services; owns the groups whose decision is on its way. Lost at a
-//! restart: nothing; what was proposed is in the log, and the same decision again is refused.
+//! Started by `crs`; tracks the groups with a proposal in flight. A restart loses nothing: proposals are in
+//! the log, and a duplicate decision is refused.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -26,35 +26,31 @@ use crate::{
     propose::propose,
 };
 
-/// What placement is told.
 #[derive(Debug)]
 pub enum PlacementMsg {
     /// The registry, the leadership or the fit servers have changed, or time has passed.
     Look,
     /// A proposal has been answered.
     Done {
-        /// About what.
+        /// The proposal's subject.
         what: String,
-        /// It was not taken.
         failed: bool,
     },
 }
 
-/// After a refusal, before deciding again.
+/// Delay before deciding again after a refusal.
 const AGAIN: Duration = Duration::from_millis(10);
 
-/// The actor.
 pub struct PlacementActor;
 
-/// Its state.
 pub struct State {
     context: Arc<Context>,
     under_way: BTreeMap<String, Command>,
-    /// Something else was decided of these meanwhile.
+    /// Subjects for which a different decision was made while a proposal was in flight.
     overtaken: BTreeSet<String>,
-    /// What was decided from last: hundreds of changes at once are looked at once.
+    /// The input of the last round, to coalesce bursts of changes.
     seen: Option<Seen>,
-    /// The final actions that are not taken, as they were told.
+    /// The withheld final actions already reported.
     withheld: Vec<Withheld>,
     _follow: [Follow; 3],
 }
@@ -108,7 +104,7 @@ impl Actor for PlacementActor {
         let Leading { fit, resting, .. } = &leading;
         let (decisions, withheld) = decide_damped(&Input { state: &registry, fit, since_start }, resting);
         state.tell_withheld(withheld);
-        // What is on its way comes out again until it has arrived: kept once is enough.
+        // A decision in flight recurs until it is applied; journal it only once.
         if decisions.iter().any(|decision| !state.under_way.contains_key(&subject(&decision.command))) {
             let at = state.context.ports.clock.wall();
             state.context.journal.keep_damped(at, &registry, fit, resting, since_start, decisions.clone());
@@ -122,7 +118,7 @@ impl Actor for PlacementActor {
     }
 }
 
-/// What a round was decided from.
+/// The input of a placement round.
 struct Seen {
     registry: Arc<Registry>,
     leading: Leading,
@@ -137,7 +133,8 @@ impl Seen {
 }
 
 impl State {
-    /// R20: nobody is taken away whom the cluster needs. People are told once.
+    /// R20: a final action never removes a server that the cluster needs. Each withheld action is reported
+    /// once.
     fn tell_withheld(&mut self, withheld: Vec<Withheld>) {
         for one in withheld.iter().filter(|one| !self.withheld.contains(one)) {
             let object = format!("group/{}", one.group);
@@ -161,8 +158,8 @@ impl State {
             let Decision { command, reason, read } = decision;
             let outcome = propose(&context, author, command, Some(reason), read).await;
             if let Err(error) = &outcome {
-                tracing::debug!(%error, "a decision was not taken; deciding again");
-                tokio::time::sleep(AGAIN).await; // what refused it has to arrive here first
+                tracing::debug!(%error, "a placement proposal failed; deciding again");
+                tokio::time::sleep(AGAIN).await; // let the conflicting change be applied here first
             }
             let _ = me.cast(PlacementMsg::Done { what, failed: outcome.is_err() });
         });

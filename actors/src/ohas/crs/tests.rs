@@ -1,4 +1,4 @@
-//! What an operator says of monitors and of what runs, with all actors of the resource services.
+//! Tests of monitor commands and resource reloads, with all actors of the resource services.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -26,7 +26,7 @@ use crate::{
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// The group `web`, and a monitor that looks every ten seconds and has it restarted once.
+/// The group `web`, and a monitor that probes every ten seconds and allows one restart.
 fn watched() -> ClusterConfig {
     let mut config = mock::with_a_group();
     let watch = MonitorConfig {
@@ -51,7 +51,7 @@ fn watched() -> ClusterConfig {
     config
 }
 
-/// Kiki, whose registry holds all words.
+/// The server kiki, at the highest feature level.
 async fn kiki(config: ClusterConfig, machine: &Arc<Machine>, servers: &[&str]) -> Arc<Context> {
     let context = mock::node(config, machine);
     mock::found(&context).await;
@@ -71,7 +71,7 @@ async fn serve(context: &Arc<Context>) {
     mock::start(Supervisor, children(context, &parts)).await;
 }
 
-/// Kiki leads and runs `web`, which is watched.
+/// Kiki leads and runs `web` with its monitor.
 async fn running(machine: &Arc<Machine>) -> Arc<Context> {
     let context = running_as(watched(), machine).await;
     assert_eq!(found(&context), Some(MonitorState::Normal));
@@ -125,12 +125,12 @@ async fn what_an_operator_says_that_a_monitor_finds_climbs_its_ladder() {
     assert_eq!(found(&context), Some(MonitorState::Error));
     let used = context.state().groups[&"web".into()].failures.value.of_monitor(&"watch".into(), context.me());
     assert_eq!(used, FailureCount { retries: 1, failovers: 0 });
-    // Once, and then it sees for itself.
+    // The injected failure counts once; the next probe succeeds.
     sleep(SECOND * 30).await;
     assert_eq!((machine.done(), found(&context)), (Vec::new(), Some(MonitorState::Normal)));
 }
 
-/// `service` as an agent runs it that can be told another size.
+/// `service` under an agent with a reloadable `size` parameter.
 fn sized(size: i64) -> ClusterConfig {
     let mut config = mock::with_a_group();
     let web = config.groups.get_mut(&"web".into()).expect("a group");

@@ -1,7 +1,8 @@
-//! What only this server knows travels to all: events that operators should know of become alerts of the registry.
+//! Turns local events that need an operator's attention into alerts in the registry, where all servers see
+//! them.
 //!
-//! Started by the events' supervisor; owns what has not been told to the others yet, which is in the context and, for
-//! the next node, in the journal's folder. Lost at a restart: networks that were lost a moment ago.
+//! Started by the events' supervisor. Its queue of unreplicated alerts is in the context and, for the next
+//! node, in the journal directory. A restart loses only network failures that are still being held back.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -28,35 +29,32 @@ use crate::{
     said::{Event, RegistryError},
 };
 
-/// Between two tries while there is no quorum.
+/// Retry interval while there is no quorum.
 const AGAIN: Duration = Duration::from_secs(5);
-/// More than this do not wait: then the oldest are lost.
+/// Queue limit; the oldest alerts are dropped beyond it.
 const MOST: usize = 200;
-/// A network that is lost says little until it is known whether the server behind it is: so many leases.
+/// A lost path is held back for this many leases, until it is known whether the peer itself is down.
 const LEASES: u32 = 3;
 
-/// What the alert actor is told.
 #[derive(Debug)]
 pub enum AlertMsg {
-    /// Something has happened here.
+    /// A local event.
     Heard(Event),
-    /// What the node before this one could not tell.
+    /// Alerts that the previous node could not replicate.
     Left(Vec<Alert>),
-    /// It is known by now whether the other server is lost.
+    /// The hold-back time is over, so it is known whether the peer is down.
     Ripe(Alert, ServerName),
-    /// It is time to look whether something waits.
+    /// Checks the queue.
     Look,
-    /// What came of the first that waits: it was taken, or nobody will ever take it.
+    /// Whether the first queued alert is done with: committed, or refused for good.
     Settled(bool),
 }
 
-/// The actor.
 pub struct AlertActor;
 
-/// Its state.
 pub struct State {
     context: Arc<Context>,
-    /// What has begun a moment ago.
+    /// Alerts being held back.
     unripe: BTreeMap<Lasting, Follow>,
     busy: bool,
     _follow: [Follow; 3],
@@ -141,7 +139,7 @@ impl State {
         self.change(|waiting| waiting.push_back(alert));
     }
 
-    /// A server that is down is heard on no network.
+    /// All paths to a server that is down are lost, and need no alerts of their own.
     fn is_down(&self, server: &ServerName) -> bool {
         let registry = self.context.state();
         let runs_groups =
@@ -162,7 +160,7 @@ impl State {
 
     fn tell(&mut self, me: &ActorRef<AlertMsg>) {
         let first = self.context.alerts.borrow().front().cloned();
-        // Without these nobody would take it.
+        // The proposal needs a leader and a sufficient feature level.
         let has_leader = self.context.raft_status.borrow().leader.is_some();
         let is_read = self.context.state().level() >= Level::SHARED;
         let Some(alert) = first.filter(|_| !self.busy && has_leader && is_read) else { return };
@@ -174,7 +172,7 @@ impl State {
             let settled = match propose(&context, author, command, None, Vec::new()).await {
                 Ok(_) => true,
                 Err(RegistryError::Refused(refusal)) => !matches!(refusal, Refusal::NotYet { .. }),
-                // Said twice it is noted once.
+                // Retrying is safe: duplicates are recorded once.
                 Err(RegistryError::NoQuorum(_) | RegistryError::Unclear(_)) => false,
             };
             let _ = me.cast(AlertMsg::Settled(settled)); // it may have ended
@@ -182,7 +180,7 @@ impl State {
     }
 }
 
-/// Keeps what waits for the node that follows this one, and begins with what the one before has left.
+/// Loads the queue that the previous node left, and persists it for the next one.
 async fn keep(context: Arc<Context>, me: ActorRef<AlertMsg>) {
     let Some(dir) = context.options.journal.clone() else { return };
     let mut waiting = context.alerts.subscribe();
@@ -196,7 +194,7 @@ async fn keep(context: Arc<Context>, me: ActorRef<AlertMsg>) {
         let now = waiting.borrow_and_update().iter().cloned().collect::<Vec<_>>();
         let kept = on_disk(dir.clone(), move |dir| journal::keep_waiting(&dir, &now)).await;
         if let Some(Err(error)) = kept {
-            tracing::warn!(%error, "alerts that the others do not know yet are only kept until the node ends");
+            tracing::warn!(%error, "cannot save unreplicated alerts; they will be lost if the node stops");
         }
     }
 }
@@ -218,7 +216,7 @@ mod tests {
     use super::*;
     use crate::mock::{self, Machine};
 
-    /// The texts of the alerts that all servers have.
+    /// The texts of the replicated alerts.
     fn known(context: &Context) -> Vec<String> {
         context.state().alerts.kept.iter().map(|alert| alert.text.clone()).collect()
     }

@@ -1,7 +1,7 @@
 //! Turns the registry's changes into events.
 //!
-//! Started by the events' supervisor; owns the revision told last. Lost at a restart: changes that
-//! were applied meanwhile are in the registry's history all the same.
+//! Started by the events' supervisor; tracks the last published revision. Changes applied during a restart
+//! produce no events, but remain in the registry's history.
 
 use std::sync::Arc;
 
@@ -14,10 +14,8 @@ use crate::{context::Context, follow::Follow, said::Event};
 #[derive(Debug)]
 pub struct Changed;
 
-/// The actor.
 pub struct EventActor;
 
-/// Its state.
 pub struct State {
     context: Arc<Context>,
     told: Revision,
@@ -47,18 +45,18 @@ impl Actor for EventActor {
     ) -> Result<(), ActorProcessingErr> {
         let registry = state.context.state();
         if state.context.incarnation.borrow().0 == 0 {
-            // Catching up with what happened before this node took part: history, not events.
+            // Changes from before this node registered are history, not events.
             state.told = registry.revision;
         }
         for change in registry.history.iter().filter(|change| change.revision > state.told) {
             let event = Event::of(change, state.context.me(), state.context.ports.clock.now());
-            // What somebody who is asked in the morning looks for.
+            // Log failures as warnings, so that they are easy to find afterwards.
             if noted(&registry, change).iter().any(Alert::is_bad_news) {
                 tracing::warn!(revision = change.revision.0, "{}", event.text);
             } else {
                 tracing::info!(revision = change.revision.0, "{}", event.text);
             }
-            let _ = state.context.events.send(event); // nobody may be listening
+            let _ = state.context.events.send(event); // there may be no subscriber
         }
         state.told = registry.revision;
         Ok(())

@@ -1,4 +1,4 @@
-//! What happens, for people and subscribers.
+//! Events, alerts and notifications.
 
 pub mod alert_actor;
 pub mod event_actor;
@@ -12,11 +12,11 @@ use crate::{
     supervise::{Child, Intensity, Strategy, SupervisorSpec},
 };
 
-/// The table.
+/// The supervisor spec.
 pub fn children(context: &Arc<Context>) -> SupervisorSpec {
     let (a, b, c) = (context.clone(), context.clone(), context.clone());
     let mut children = vec![Child::worker("event", move || (EventActor, a.clone()))];
-    // A witness proposes nothing for others, and tells nobody: it has no passwords and no programs.
+    // A witness proposes no alerts and sends no notifications: it has no passwords and runs no programs.
     if context.options.role.runs_groups() {
         children.push(Child::worker("alert", move || (AlertActor, b.clone())));
         children.push(Child::worker("notice", move || (NoticeActor, c.clone())));

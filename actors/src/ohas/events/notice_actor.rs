@@ -1,7 +1,7 @@
-//! Tells people of alerts, by mail and otherwise, while this server leads.
+//! Sends alert notifications, by mail and other channels, while this server leads.
 //!
-//! Started by the events' supervisor; owns when each outlet is tried next. Lost at a restart: how often it has failed.
-//! How far people have been told is in the registry, so that who leads next goes on from there.
+//! Started by the events' supervisor; owns each channel's retry schedule, whose failure count a restart
+//! loses. Delivery progress is in the registry, so the next leader continues from there.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -22,24 +22,21 @@ use crate::{
     propose::{propose, read},
 };
 
-/// How often it is looked whether something is due.
+/// Polling interval for pending notifications.
 const LOOK: Duration = Duration::from_secs(1);
-/// So often it is tried to note that people were told.
+/// Attempts to record a delivery in the registry.
 const NOTED: usize = 3;
 
-/// What the notice actor is told.
 #[derive(Debug)]
 pub enum NoticeMsg {
-    /// It is time to look whether something is due.
+    /// Checks for pending notifications.
     Look,
-    /// What came of telling people.
+    /// The result of a delivery.
     Told(Outlet, Result<(), String>),
 }
 
-/// The actor.
 pub struct NoticeActor;
 
-/// Its state.
 pub struct State {
     context: Arc<Context>,
     couriers: BTreeMap<Outlet, Courier>,
@@ -85,7 +82,7 @@ impl Actor for NoticeActor {
 
 impl State {
     fn follow(&mut self, me: &ActorRef<NoticeMsg>, outlet: Outlet, event: Event) {
-        // Programs are given each alert by itself, and at once.
+        // Programs get each alert separately and immediately.
         let gather = if outlet == Outlet::Programs { Duration::ZERO } else { GATHER };
         let now = self.context.ports.clock.now();
         match self.couriers.entry(outlet).or_default().on(event, gather, now) {
@@ -103,12 +100,12 @@ impl State {
 }
 
 fn say_trouble(context: &Context, outlet: Outlet, why: &str) {
-    context.tell("not-told", format!("notify/{outlet}"), format!("people are not told by {outlet}: {why}"));
+    context.tell("not-told", format!("notify/{outlet}"), format!("notification by {outlet} failed: {why}"));
 }
 
-/// Tells what waits, as a quorum knows it, and notes that.
+/// Delivers the pending notification, based on a linearizable read, and records the delivery.
 async fn tell(context: &Arc<Context>, outlet: Outlet) -> Result<(), String> {
-    // Who led before may have told it.
+    // The previous leader may have delivered it already.
     let registry = read(context).await.map_err(|error| error.to_string())?;
     let (Some(message), Some(settings)) = (next(&registry, outlet), &registry.settings) else {
         return Ok(());
@@ -121,10 +118,10 @@ async fn tell(context: &Arc<Context>, outlet: Outlet) -> Result<(), String> {
         Ok(_) => {
             let is_trouble = registry.alerts.lasting.iter().any(|one| one.object == object);
             if is_trouble {
-                context.tell("told-again", object, format!("people are told by {outlet} again"));
+                context.tell("told-again", object, format!("notification by {outlet} works again"));
             }
         }
-        // A program that has failed may have done its work: it is not given the same again.
+        // A program that failed may still have done its work, so it is not retried.
         Err(why) if outlet == Outlet::Programs => say_trouble(context, outlet, &why),
         Err(why) => return Err(why),
     }
@@ -140,7 +137,7 @@ async fn tell(context: &Arc<Context>, outlet: Outlet) -> Result<(), String> {
     noted.map_err(|error| error.to_string())
 }
 
-/// Sends one message, and says what came back.
+/// Sends one message and returns the response.
 async fn send(
     context: &Context,
     message: &Message,
@@ -151,7 +148,7 @@ async fn send(
     let mut said = Ok(String::new());
     for order in message.orders(settings, outlet, &json) {
         let one = perform(context, &order).await;
-        // The first that went wrong says it.
+        // Keep the first error.
         said = said.and(one);
     }
     said
@@ -163,13 +160,13 @@ async fn perform(context: &Context, order: &LookOrder) -> Result<String, String>
         Ok(LookAnswer { code, first_line }) => {
             let program =
                 order.program.as_ref().map_or_else(String::new, |program| program.command.join(" "));
-            Err(format!("{program} ended with {code}: {first_line}"))
+            Err(format!("{program} exited with code {code}: {first_line}"))
         }
         Err(error) => Err(error.to_string()),
     }
 }
 
-/// Tries every outlet that is configured, from this server, whoever leads.
+/// Tests every configured channel from this server, whether or not it leads.
 pub async fn try_all(context: &Context) -> Vec<(Outlet, Result<String, String>)> {
     let settings = context.config().settings;
     let trial = Message::trial(&settings.name, context.me(), context.ports.clock.wall());
@@ -201,7 +198,7 @@ mod tests {
         ports::Prober,
     };
 
-    /// A mail server: what it was sent, and how many mails it refuses first.
+    /// A fake mail server: the subjects received, and how many mails it refuses first.
     #[derive(Default)]
     struct Server(Mutex<(Vec<String>, usize)>);
 

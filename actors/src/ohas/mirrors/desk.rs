@@ -1,5 +1,5 @@
-//! What is kept of one volume while its actor restarts: the open data path, what the resource was
-//! asked for, and who waits for it. Restarting an actor never closes a volume.
+//! Per-volume state that survives restarts of the volume's actor: the open data path, the desired state, and
+//! the waiting callers. Restarting an actor never closes a volume.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -23,12 +23,11 @@ use crate::{
     supervise::{Slot, SupervisorMsg},
 };
 
-/// The mirrors' actors of one node, and what outlives them.
+/// The mirror actors of one node, and the state that outlives them.
 #[derive(Default)]
 pub struct Mirrors {
-    /// Their supervisor.
     pub(super) supervisor: Slot<SupervisorMsg>,
-    /// Who starts and ends them: told when a volume is open no more.
+    /// The reconciler, notified when a volume is no longer in use.
     pub(crate) keeper: Slot<Look>,
     desks: Mutex<BTreeMap<VolumeName, Arc<Desk>>>,
 }
@@ -38,62 +37,59 @@ impl Mirrors {
         self.desks.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What is kept of a volume here.
     pub(super) fn desk(&self, volume: &VolumeName) -> Option<Arc<Desk>> {
         self.desks().get(volume).cloned()
     }
 
-    /// All volumes with a copy here.
+    /// All volumes with a local replica.
     pub(super) fn all(&self) -> Vec<(VolumeName, Arc<Desk>)> {
         self.desks().iter().map(|(name, desk)| (name.clone(), desk.clone())).collect()
     }
 
-    /// The actor of a volume.
     pub fn actor(&self, volume: &VolumeName) -> Option<ActorRef<MirrorMsg>> {
         self.desk(volume)?.slot.get()
     }
 }
 
-/// What a data path says; held by the task that hands it to the actor.
+/// A data path's events; locked by the task that forwards them to the actor.
 pub type Events = Arc<AsyncMutex<mpsc::UnboundedReceiver<VolumeEvent>>>;
 
-/// See the module.
+/// The state of one volume.
 #[derive(Default)]
 pub struct Desk {
-    /// The actor.
     pub slot: Slot<MirrorMsg>,
     inner: Mutex<Inner>,
-    /// A try to open the copy has ended, or the volume was closed.
+    /// Notified when an attempt to open the replica ends, or the volume is closed.
     tried: Notify,
 }
 
 #[derive(Default)]
 pub struct Inner {
-    /// The data path, while the copy is open.
+    /// The data path, while the replica is open.
     pub open: Option<(Arc<dyn VolumePath>, Events)>,
-    /// What it was opened with.
+    /// The configuration that it was opened with.
     pub opened_as: Option<Configured>,
-    /// The resource is wanted here under this ownership of its group.
+    /// The group epoch in which the resource should run here.
     pub wanted: Option<Epoch>,
-    /// The device is up under this ownership.
+    /// The device and the epoch in which it is up.
     pub up: Option<(Epoch, PathBuf)>,
-    /// A promotion, or what has to follow one, is under way.
+    /// A promotion or its follow-up is in progress.
     pub busy: bool,
-    /// Who waits for the device.
+    /// Callers waiting for the device.
     pub promoting: Vec<oneshot::Sender<Result<Promoted, MirrorError>>>,
-    /// Who waits until a disk that had failed is in use again.
+    /// Callers waiting for a failed disk to be back in use.
     pub mending: Vec<oneshot::Sender<Result<(), MirrorError>>>,
-    /// Who waits until it is away.
+    /// Callers waiting for the demotion.
     pub demoting: Vec<oneshot::Sender<Result<(), MirrorError>>>,
-    /// Who is told when the device is of no use any more.
+    /// Notified when the device becomes unusable.
     pub using: Vec<oneshot::Sender<String>>,
-    /// Why the copy is not open.
+    /// Why the replica is not open.
     pub problem: Option<String>,
-    /// Peers whose data and this copy's went apart.
+    /// Peers in split brain with this replica.
     pub apart: BTreeSet<ServerName>,
-    /// What the last check found.
+    /// The result of the last verification.
     pub verified: Option<VerifyReport>,
-    /// It was closed for good.
+    /// Closed permanently.
     pub closed: bool,
 }
 
@@ -102,7 +98,7 @@ impl Desk {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The data path, while the copy is open.
+    /// The data path, while the replica is open.
     pub fn path(&self) -> Option<Arc<dyn VolumePath>> {
         self.inner().open.as_ref().map(|(path, _)| path.clone())
     }
@@ -113,14 +109,14 @@ impl Desk {
         inner.wanted.is_some() || inner.up.is_some() || inner.busy
     }
 
-    /// The copy could not be opened; true when that was not known, or for another reason.
+    /// Records why the replica could not be opened. Returns whether the reason is new.
     pub fn refuse(&self, why: &str) -> bool {
         let is_new = self.inner().problem.replace(why.to_owned()).as_deref() != Some(why);
         self.tried.notify_waiters();
         is_new
     }
 
-    /// Waits until the copy is open, or it is known why it is not.
+    /// Waits until the replica is open, has failed to open, or is closed.
     pub async fn settled(&self) {
         let mut tried = pin!(self.tried.notified());
         loop {
@@ -135,7 +131,7 @@ impl Desk {
         }
     }
 
-    /// Keeps a copy that was opened; false when the volume was closed meanwhile, and the copy with it.
+    /// Stores an opened replica. If the volume was closed meanwhile, closes the replica and returns false.
     pub fn keep(&self, opened: OpenedVolume) -> bool {
         let mut inner = self.inner();
         if inner.closed {
@@ -149,7 +145,7 @@ impl Desk {
         true
     }
 
-    /// The volume has no copy here any more.
+    /// Closes the volume permanently and answers all waiting callers.
     pub fn close(&self) {
         let mut inner = self.inner();
         inner.closed = true;
@@ -165,21 +161,19 @@ impl Desk {
 }
 
 impl Inner {
-    /// Answers everybody who waits for the device.
     pub fn answer_promoting(&mut self, mut answer: impl FnMut() -> Result<Promoted, MirrorError>) {
         for waiting in std::mem::take(&mut self.promoting) {
             let _gone = waiting.send(answer());
         }
     }
 
-    /// Answers everybody who waits until a disk that had failed is in use again.
     pub fn answer_mending(&mut self, mut answer: impl FnMut() -> Result<(), MirrorError>) {
         for waiting in std::mem::take(&mut self.mending) {
             let _gone = waiting.send(answer());
         }
     }
 
-    /// The device of this volume: for one more user.
+    /// Registers one more user of the device.
     pub fn hand_out(&mut self, device: PathBuf) -> Promoted {
         let (tell, ended) = oneshot::channel();
         self.using.retain(|user| !user.is_closed());
@@ -187,7 +181,7 @@ impl Inner {
         Promoted { device, ended }
     }
 
-    /// Everybody who waited for the device gets it.
+    /// Gives the device to all waiting callers.
     pub fn hand_out_to_all(&mut self, device: &std::path::Path) {
         for waiting in std::mem::take(&mut self.promoting) {
             let promoted = self.hand_out(device.to_owned());
@@ -195,14 +189,13 @@ impl Inner {
         }
     }
 
-    /// Everybody who waited until it is away.
     pub fn answer_demoting(&mut self) {
         for waiting in std::mem::take(&mut self.demoting) {
             let _gone = waiting.send(Ok(()));
         }
     }
 
-    /// The device is of no use any more.
+    /// Notifies the device's users that it is unusable.
     pub fn end_use(&mut self, why: &str) {
         for user in std::mem::take(&mut self.using) {
             let _gone = user.send(why.to_owned());

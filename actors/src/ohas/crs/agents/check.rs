@@ -1,5 +1,5 @@
-//! A resource's check: while it is up, a command says how it does. Runs beside the resource's actor,
-//! as long as nothing else is asked of the resource.
+//! Runs a resource's `check` command periodically while the resource is up and its actor has no other
+//! operation in progress.
 
 use std::{collections::BTreeMap, convert::Infallible, time::Duration};
 
@@ -16,21 +16,21 @@ use tasuki_core::{
 use super::notify;
 use crate::{context::Context, ports::ResourceOrder};
 
-/// Between two looks at what has not been well yet, as its start waits for the first good one; and after one
-/// that nobody could take.
+/// Check interval until the first success, which the start waits for, and after a check that could not be run
+/// in time.
 const SOON: Duration = Duration::from_secs(1);
 
-/// How a resource does, by its check.
+/// The result of a check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Checked {
-    /// Its state and STATE_DETAILS.
+    /// The state and its `STATE_DETAILS`.
     Is(CheckedState, String),
-    /// It was stopped on purpose, past the cluster: it is not wanted any more.
+    /// The resource was stopped deliberately outside the cluster, and should stay stopped.
     StoppedOnPurpose(String),
 }
 
-/// Checks for ever, first at once and then an interval after the end of the one before. Waits for
-/// ever where there is no check.
+/// Checks immediately, then one interval after the end of each check. Never returns, even if there is no
+/// check.
 pub async fn run(context: &Context, order: &ResourceOrder, say: impl Fn(Checked)) -> Infallible {
     let programs = order.kind.programs(&order.resource, Call::Check);
     let Some(exec) = programs else { return std::future::pending().await };
@@ -40,7 +40,7 @@ pub async fn run(context: &Context, order: &ResourceOrder, say: impl Fn(Checked)
         || order.kind.is_promotable() && context.state().changes_role(order.resource.as_str(), context.me());
     let (mut well, mut late, mut recovered) = (false, false, None);
     loop {
-        // Nobody looks at what runs in a suspended cluster.
+        // No checks run while the cluster is suspended.
         let looks = context.state().cluster_mode() != ClusterMode::Suspended && !changes_role();
         let answer = if looks { Some(context.ports.prober.look(&look).await) } else { None };
         let speaks = |answer: &Result<LookAnswer, LookError>| match answer {
@@ -50,15 +50,17 @@ pub async fn run(context: &Context, order: &ResourceOrder, say: impl Fn(Checked)
         };
         if let Some(answer) = answer.filter(speaks).filter(|_| !changes_role()) {
             let before = std::mem::replace(&mut late, matches!(answer, Err(LookError::Late(_))));
-            // That nobody could look says nothing of the resource; it is said when it stays so.
+            // A check that could not be run in time says nothing about the resource: report it only if it
+            // repeats.
             if before || !late {
                 let mendable = matches!(&answer, Ok(answer) if order.kind.may_be_mended(answer.code));
                 let mut checked = read(answer.map(|answer| as_of_exec(&order.kind, answer)));
                 if let Checked::Is(CheckedState::Failed(why), _) = &checked
                     && mendable
                 {
-                    // Until then it keeps its role, which another server would otherwise take at once.
-                    say(Checked::Is(CheckedState::Online, format!("its agent recovers it: {why}")));
+                    // The instance keeps its role during recovery; another server would otherwise take it at
+                    // once.
+                    say(Checked::Is(CheckedState::Online, format!("its agent is recovering it: {why}")));
                     if recovers_in_place(context, order, &mut recovered).await {
                         checked = Checked::Is(CheckedState::Online, String::new());
                     }
@@ -72,8 +74,8 @@ pub async fn run(context: &Context, order: &ResourceOrder, say: impl Fn(Checked)
     }
 }
 
-/// Has an instance that has failed recovered by its agent. Says whether all goes on as if nothing had been: not where it
-/// fails again and again, nor where it has lost its role meanwhile.
+/// Lets the agent recover a failed instance in place. Returns whether the failure can be ignored: not if the
+/// instance fails repeatedly or has lost its role meanwhile.
 async fn recovers_in_place(context: &Context, order: &ResourceOrder, last: &mut Option<Timestamp>) -> bool {
     let has_role = || context.state().has_role(order.resource.as_str(), context.me());
     let had_role = has_role();
@@ -96,9 +98,9 @@ fn look(exec: &ExecConfig, check: &CheckConfig, told: &BTreeMap<String, String>)
     LookOrder::exec(program, check.timeout)
 }
 
-/// An answer as the check of an `exec` resource would give it.
+/// Maps a result to the conventions of an `exec` resource's check.
 fn as_of_exec(kind: &ResourceKind, LookAnswer { code, first_line }: LookAnswer) -> LookAnswer {
-    // The line of an agent that is well is of its log, with the time in it: each look would change the registry.
+    // A healthy agent's output is a timestamped log line, which would change the registry at every check.
     let code = kind.check_code(code);
     let only_logs = code == 0 && kind.has_agent();
     LookAnswer { code, first_line: if only_logs { String::new() } else { first_line } }
@@ -124,11 +126,11 @@ fn read(answer: Result<LookAnswer, LookError>) -> Checked {
     };
     let state = match code {
         0 => CheckedState::Online,
-        1 => CheckedState::Failed(led_in("its check says that it has ended")),
-        2 => return Checked::StoppedOnPurpose(led_in("its check says that it was stopped on purpose")),
+        1 => CheckedState::Failed(led_in("its check reports that it is not running")),
+        2 => return Checked::StoppedOnPurpose(led_in("its check reports an intentional stop")),
         3 => CheckedState::Unknown,
         4 => CheckedState::Intermediate,
-        other => CheckedState::Failed(led_in(&format!("its check ended with exit code {other}"))),
+        other => CheckedState::Failed(led_in(&format!("its check failed with exit code {other}"))),
     };
     Checked::Is(state, first_line)
 }
@@ -160,18 +162,18 @@ mod tests {
     fn exit_codes_are_read_as_the_table_says() {
         let table = [
             (0, CheckedState::Online),
-            (1, CheckedState::Failed("its check says that it has ended: line".into())),
+            (1, CheckedState::Failed("its check reports that it is not running: line".into())),
             (3, CheckedState::Unknown),
             (4, CheckedState::Intermediate),
-            (5, CheckedState::Failed("its check ended with exit code 5: line".into())),
-            (127, CheckedState::Failed("its check ended with exit code 127: line".into())),
+            (5, CheckedState::Failed("its check failed with exit code 5: line".into())),
+            (127, CheckedState::Failed("its check failed with exit code 127: line".into())),
         ];
         for (code, state) in table {
             let answer = LookAnswer { code, first_line: "line".into() };
             assert_eq!(read(Ok(answer)), Checked::Is(state, "line".into()), "{code}");
         }
         let answer = LookAnswer { code: 2, first_line: String::new() };
-        let why = "its check says that it was stopped on purpose";
+        let why = "its check reports an intentional stop";
         assert_eq!(read(Ok(answer)), Checked::StoppedOnPurpose(why.into()));
     }
 

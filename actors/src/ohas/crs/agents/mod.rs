@@ -1,4 +1,4 @@
-//! The agents: one supervisor per role and operating-system user, each with its resources' actors.
+//! Supervises the resource actors, with one supervisor per role and operating-system user.
 
 pub mod check;
 mod notify;
@@ -25,10 +25,10 @@ use crate::{
     supervise::{Child, Intensity, Slot, Strategy, SupervisorMsg, SupervisorSpec},
 };
 
-/// Whose agent a resource belongs to.
+/// Selects the supervisor of a resource.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Role {
-    /// What only root can do: addresses, mounts.
+    /// Resources that need root, such as addresses and mounts.
     Root,
     /// Programs and scripts, by the user they run as; `None` is Tasuki's own.
     Script(Option<String>),
@@ -52,10 +52,10 @@ impl fmt::Display for Role {
     }
 }
 
-/// A resource on this server.
+/// Identifies a resource on this server.
 pub type ResourceKey = (GroupName, ResourceName);
 
-/// The resource actors of one node, as whoever has something run reaches them.
+/// Handle to a node's resource actors.
 #[derive(Default)]
 pub struct Agents {
     pace: Arc<Pace>,
@@ -72,8 +72,8 @@ struct Resource {
 }
 
 impl Agents {
-    /// Makes sure that a resource has its actor. It tells that it is there, at every start again, and
-    /// what comes of what it is asked.
+    /// Ensures that the resource has an actor. The actor reports each of its starts and the result of each
+    /// operation through `tell`.
     pub fn ensure(
         self: &Arc<Self>,
         context: &Arc<Context>,
@@ -90,19 +90,18 @@ impl Agents {
             let mut roles = self.roles.lock().unwrap_or_else(PoisonError::into_inner);
             roles.entry(role.clone()).or_default().clone()
         };
-        // Both are left as they are when they are there. A role that starts just now finds the
-        // resource in its table.
+        // Adding an existing child has no effect. A role supervisor that is just starting finds the resource
+        // in its spec.
         self.supervisor.cast(SupervisorMsg::Add(self.role_child(context, role)));
         supervisor.cast(SupervisorMsg::Add(self.child(context, key, &resource)));
         resource.slot
     }
 
-    /// The actor of a resource.
     pub fn actor(&self, key: &ResourceKey) -> Option<ractor::ActorRef<ResourceMsg>> {
         self.resources.lock().unwrap_or_else(PoisonError::into_inner).get(key)?.slot.get()
     }
 
-    /// The resource is no longer this server's.
+    /// Removes the actor of a resource that this server no longer owns.
     pub fn forget(&self, key: &ResourceKey) {
         let removed = self.resources.lock().unwrap_or_else(PoisonError::into_inner).remove(key);
         let Some(resource) = removed else { return };
@@ -131,7 +130,7 @@ fn name_of((group, resource): &ResourceKey) -> String {
     format!("resource {group}/{resource}")
 }
 
-/// The table of roles.
+/// The supervisor spec, with one child per role.
 pub fn children(context: &Arc<Context>, agents: &Arc<Agents>) -> SupervisorSpec {
     let roles: Vec<Role> =
         agents.roles.lock().unwrap_or_else(PoisonError::into_inner).keys().cloned().collect();

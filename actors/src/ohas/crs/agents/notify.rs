@@ -1,6 +1,5 @@
-//! Tells an agent whose instances have roles what is done to the others: before it and after it. Runs beside the
-//! checks of its resource, as long as nothing else is asked of that. And waits for the others' agents, before
-//! something is done here.
+//! Pre- and post-notifications for promotable agents. Notifies the local agent of operations on other
+//! instances, alongside its checks, and waits for the other agents to be notified before a local operation.
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
@@ -15,12 +14,12 @@ use tokio::{sync::watch, time::timeout};
 
 use crate::{context::Context, ports::ResourceOrder, propose::propose};
 
-/// Before an agent that did not take it is told again.
+/// Delay before a failed notification is retried.
 const AGAIN: Duration = Duration::from_secs(10);
-/// For so long the others' agents are waited for: a role that nobody has is worse than one that was not told.
+/// Timeout for notifying the other agents: leaving a role unfilled is worse than a missed notification.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// For ever; waits for ever where the resource has no roles.
+/// Never returns. Does nothing for a resource that is not promotable.
 pub async fn run(context: &Arc<Context>, order: &ResourceOrder) -> Infallible {
     if !order.kind.is_promotable() {
         return std::future::pending().await;
@@ -43,7 +42,7 @@ pub async fn run(context: &Arc<Context>, order: &ResourceOrder) -> Infallible {
             }
             Notice::After(change) if change.operation == Operation::Promote => tokio::select! {
                 taken = notify(context, order, &state, change, true, None) => taken,
-                // This one may be the next, and must not be made to follow when it is.
+                // This instance may be promoted next, and must then not be made to follow the old primary.
                 () = until_over(&mut registry, resource, &change.server) => continue,
             },
             Notice::After(change) => notify(context, order, &state, change, true, None).await,
@@ -55,7 +54,9 @@ pub async fn run(context: &Arc<Context>, order: &ResourceOrder) -> Infallible {
             let text = match follows {
                 true => format!("{resource}: its agent does not follow {server}: {why}"),
                 false => {
-                    format!("{resource}: its agent could not hear of the {operation} on {server}: {why}")
+                    format!(
+                        "{resource}: its agent could not be notified of the {operation} on {server}: {why}"
+                    )
                 }
             };
             context.tell("resource-warning", format!("group/{}", order.group), text);
@@ -70,7 +71,7 @@ pub async fn run(context: &Arc<Context>, order: &ResourceOrder) -> Infallible {
     }
 }
 
-/// Until another server is promoted, or none.
+/// Waits until `server` is no longer the promoted one.
 async fn until_over(registry: &mut watch::Receiver<Arc<State>>, resource: &str, server: &ServerName) {
     let other = |state: &Arc<State>| !state.roles(resource).1.contains(server);
     if registry.wait_for(other).await.is_err() {
@@ -78,17 +79,17 @@ async fn until_over(registry: &mut watch::Receiver<Arc<State>>, resource: &str, 
     }
 }
 
-/// For those who wait until it has heard.
+/// Records the delivered notifications in the registry, for the servers that wait for them.
 async fn note(context: &Arc<Context>, resource: &str, heard: &Heard) {
     let (name, server) = (heard_name(resource), Some(context.me().clone()));
     let command = Command::Note { name, server, value: heard.noted(), until_reboot: true };
     let author = Author::Server(context.me().clone());
     if let Err(error) = propose(context, author, command, None, Vec::new()).await {
-        tracing::warn!(resource, %error, "the others do not know that its agent has heard of them");
+        tracing::warn!(resource, %error, "cannot record that the agent was notified");
     }
 }
 
-/// Before a start or a stop here: the agents of all instances hear of it.
+/// Before a local operation, waits until the agents of all instances have been notified.
 pub async fn before(context: &Context, order: &ResourceOrder, starts: bool) {
     let (resource, operation) = match order.kind.promotes() {
         Some(of) => (of, if starts { Operation::Promote } else { Operation::Demote }),
@@ -99,31 +100,33 @@ pub async fn before(context: &Context, order: &ResourceOrder, starts: bool) {
     };
     let change = RoleChange { operation, server: context.me().clone(), epoch: order.epoch };
     if operation == Operation::Stop {
-        // Nobody else tells its own agent: its checks have ended.
+        // The notification loop has ended with the checks, so notify the local agent here.
         let state = context.state();
         let told = timeout(PATIENCE, notify(context, order, &state, &change, false, None)).await;
-        tracing::debug!(resource, ?told, "it has heard of its own stop");
+        tracing::debug!(resource, ?told, "notified the agent of its own stop");
     }
     let mut registry = context.registry.subscribe();
     let all = registry.wait_for(|state| state.all_have_heard(resource, &change));
     if timeout(PATIENCE, all).await.is_err() {
-        let text = format!("{resource}: not every agent has heard that it is about to {}", operation.word());
+        let text =
+            format!("{resource}: timed out notifying all agents that it is about to {}", operation.word());
         context.tell("resource-warning", format!("group/{}", order.group), text);
     }
 }
 
-/// Where an instance here has failed, its agent hears first what its recovery would be; and that it is to be promoted
-/// again, where it `has_role`. Says whether it runs again by that alone: some agents mend then what they refuse to stop.
+/// Notifies the agent of a failed local instance of its planned recovery, including promotion if it
+/// `has_role`. Returns whether that alone recovered it: some agents repair at this point what they would
+/// refuse to stop.
 pub async fn recover(context: &Context, order: &ResourceOrder, has_role: bool) -> bool {
     let resource = order.resource.as_str();
     let mut order = order.clone();
     order.environment.extend(context.state().told_of_recovery(resource, context.me(), has_role));
     let recovered = context.ports.agent.recover(&order).await.unwrap_or_else(|error| {
-        tracing::warn!(resource, %error, "its agent could not hear of its recovery");
+        tracing::warn!(resource, %error, "cannot notify the agent of its recovery");
         false
     });
     if recovered {
-        let text = format!("{resource}: it had failed, and its agent has recovered it where it was");
+        let text = format!("{resource}: failed, and its agent recovered it in place");
         context.tell("resource-warning", format!("group/{}", order.group), text);
     }
     recovered
@@ -146,7 +149,7 @@ async fn notify(
     let program =
         Program { command: check.command.clone(), user: None, directory: None, nice: 0, environment };
     match context.ports.prober.look(&LookOrder::exec(program, check.timeout)).await {
-        // 3: it does not want to hear of others.
+        // 3: the agent does not implement notifications.
         Ok(LookAnswer { code: 0 | 3, .. }) => Ok(()),
         Ok(LookAnswer { code, first_line }) => {
             Err(format!("exit code {code} {first_line}").trim_end().to_owned())

@@ -1,16 +1,15 @@
-//! How many resources start at a time. Hundreds of programs that begin at once, after a power cut, keep
-//! each other from getting anywhere, and everything else on the server waiting.
+//! Limits concurrent resource starts, so that a mass start (after a power cut, for example) does not overload
+//! the server.
 
 use std::{pin::pin, time::Duration};
 
 use tokio::{sync::Semaphore, time::timeout};
 
-/// Enough to keep the processors busy, and few enough to leave something over.
+/// Enough to keep the CPUs busy while leaving some headroom.
 const AT_A_TIME: usize = 8;
-/// What takes longer waits for something else than a processor: the next one may begin beside it.
+/// A start that takes longer is assumed not to be CPU-bound and releases its slot.
 const SHORT: Duration = Duration::from_secs(1);
 
-/// The places of those that start now.
 pub struct Pace(Semaphore);
 
 impl Default for Pace {
@@ -20,7 +19,7 @@ impl Default for Pace {
 }
 
 impl Pace {
-    /// Starts something in its turn.
+    /// Runs `start` once a slot is free.
     pub async fn start<T>(&self, start: impl Future<Output = T>) -> T {
         let place = self.0.acquire().await; // never closed
         let mut start = pin!(start);

@@ -1,9 +1,8 @@
-//! One resource on this server: starts, stops and probes it through its agent.
+//! Starts, stops and probes one local resource through its agent.
 //!
-//! Started by its role's supervisor; owns the operation under way, and then the watch over what is up.
-//! Lost at a restart: the watch for the resource's end, its checks, and the operation: whoever asked is told
-//! that it is there again, and asks again. An operation that finds its work done says so: nothing is started
-//! or stopped twice.
+//! Started by its role's supervisor. It owns the operation in progress, and then the exit watch and checks of
+//! the running resource. A restart loses these: the actor reports that it is ready, and the group actor
+//! repeats its request. Operations are idempotent, so nothing is started or stopped twice.
 
 use std::{
     convert::Infallible,
@@ -36,65 +35,60 @@ use crate::{
     supervise::Slot,
 };
 
-/// What a resource actor is told.
 #[derive(Clone, Debug)]
 pub enum ResourceMsg {
-    /// Look whether it runs, and adopt it if so.
+    /// Adopts the resource if it is running.
     Probe(ResourceOrder),
-    /// Start it.
     Start(ResourceOrder),
-    /// Have what is up go on as the order says, if it can. Not watched after that: look again.
+    /// Applies new parameters to the running resource, if possible. This ends the exit watch, so probe
+    /// afterwards.
     Reload(ResourceOrder),
-    /// Stop it; a start under way is abandoned.
+    /// Cancels a start in progress.
     Stop(ResourceOrder),
 }
 
-/// What came of it.
+/// The result of an operation, or an event of the running resource.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// A probe: it runs, or not.
+    /// Whether the resource is running.
     Probed(Result<bool, String>),
-    /// A start.
     Started(Result<(), String>),
-    /// A start that this server cannot do, however often it is asked.
+    /// The start cannot succeed on this server; retrying is pointless.
     Unfit(String),
-    /// A start that no server could do as it is configured.
+    /// The start cannot succeed on any server with this configuration.
     Misconfigured(String),
-    /// Whether what is up goes on as this now.
+    /// Whether the running resource has taken this configuration.
     Reloaded(Reload, Box<ResourceKind>),
-    /// A stop.
     Stopped(Result<(), String>),
-    /// It ended by itself.
+    /// The resource exited on its own.
     Ended(String),
-    /// What its check said.
     Checked(Checked),
-    /// What it needs of the outside and is missing here; nothing when all of it is there again.
+    /// An external prerequisite is missing here; `None` when all are back.
     Missing(Option<String>),
 }
 
-/// What a resource's actor tells whoever has it run.
+/// A resource actor's message to its group actor.
 #[derive(Debug)]
 pub enum Told {
-    /// It has (re)started: what was asked of it has to be asked again.
+    /// The actor has (re)started: pending requests must be repeated.
     Ready(ResourceName),
-    /// What came of an operation, under which epoch it was asked for.
+    /// Carries the epoch of the request.
     Outcome(ResourceName, Epoch, Outcome),
 }
 
-/// How it is told. Lost where nobody is there: then it is asked again.
+/// Delivers a [`Told`]. Without a receiver the message is lost, and the request is repeated later.
 pub type Tell = Arc<dyn Fn(Told) + Send + Sync>;
 
-/// The actor.
 pub struct ResourceActor;
 
-/// Its state.
 pub struct State {
     context: Arc<Context>,
     pace: Arc<Pace>,
     key: ResourceKey,
     tell: Tell,
     under_way: Option<JoinHandle<()>>,
-    /// Its check has said that it failed: some of it may still run, and is stopped before the next start.
+    /// The check reported a failure. Parts of the resource may still run, so it is stopped before the next
+    /// start.
     failed: Arc<AtomicBool>,
 }
 
@@ -129,7 +123,7 @@ impl Actor for ResourceActor {
     ) -> Result<(), ActorProcessingErr> {
         if let Some(before) = state.under_way.take() {
             before.abort();
-            let _ = before.await; // it must not run beside what follows
+            let _ = before.await; // operations must not overlap
         }
         let (context, pace, tell) = (state.context.clone(), state.pace.clone(), state.tell.clone());
         let (resource, epoch) = (state.key.1.clone(), epoch_of(&message));
@@ -157,10 +151,11 @@ impl Actor for ResourceActor {
                         Ok(Probe::Stopped) => say(Outcome::Probed(Ok(false))),
                         Err(error) => say(Outcome::Probed(Err(error.to_string()))),
                     },
-                    // What is up already is adopted by the agent, so asking twice starts nothing twice.
+                    // The agent adopts a running resource, so a repeated start is harmless.
                     ResourceMsg::Start(order) => {
                         notify::before(&context, &order, true).await;
-                        // Who has the role by now is not known for certain: it comes back without.
+                        // The current holder of the role is not known for certain, so the instance recovers
+                        // unpromoted.
                         let recovers =
                             order.kind.is_promotable() && notify::recover(&context, &order, false).await;
                         let stops = was_failed && !recovers;
@@ -182,7 +177,7 @@ impl Actor for ResourceActor {
                     }
                     ResourceMsg::Reload(order) => {
                         let taken = agent.reload(&order).await.unwrap_or_else(|error| {
-                            let text = format!("{}: not changed while it runs: {error}", order.resource);
+                            let text = format!("{}: cannot be reloaded: {error}", order.resource);
                             context.tell("resource-warning", format!("group/{}", order.group), text);
                             Reload::NotTaken
                         });
@@ -218,7 +213,7 @@ fn text(error: &AgentError) -> String {
     error.to_string()
 }
 
-/// What was odd about a start or a stop, and is no failure, becomes an event.
+/// Publishes the agent's warnings about a start or stop as events.
 fn tell_remarks(context: &Context, order: &ResourceOrder) {
     for remark in context.ports.agent.remarks(&order.group, &order.resource) {
         context.tell(
@@ -229,7 +224,7 @@ fn tell_remarks(context: &Context, order: &ResourceOrder) {
     }
 }
 
-/// Says what of the outside is missing, whenever that changes.
+/// Reports each change in the missing prerequisites.
 async fn follow_missing(
     missing: Option<watch::Receiver<Option<String>>>,
     say: impl Fn(Outcome),
@@ -248,7 +243,7 @@ async fn follow_missing(
     }
 }
 
-/// Waits for its end, and checks it, until something else is asked of it.
+/// Watches for the resource's exit and runs its checks, until the next operation.
 async fn while_up(
     context: &Arc<Context>,
     order: &ResourceOrder,
@@ -280,7 +275,6 @@ mod tests {
     use super::*;
     use crate::mock::{self, Machine};
 
-    /// A resource's actor, and what it tells.
     async fn begin(machine: &Arc<Machine>) -> (ActorRef<ResourceMsg>, mpsc::UnboundedReceiver<Told>) {
         let context = mock::node(mock::with_a_group(), machine);
         let (tell, told) = mpsc::unbounded_channel();
@@ -304,7 +298,7 @@ mod tests {
         }
     }
 
-    /// All outcomes until now, with the ownership that they are of.
+    /// All outcomes so far, with their epochs.
     async fn outcomes(told: &mut mpsc::UnboundedReceiver<Told>) -> Vec<(u64, Outcome)> {
         mock::settle().await;
         let all = std::iter::from_fn(|| told.try_recv().ok());

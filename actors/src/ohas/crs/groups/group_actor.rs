@@ -1,7 +1,7 @@
-//! One ownership of one group on this server.
+//! Runs one group on this server for one ownership epoch.
 //!
-//! Started by the groups' supervisor; owns the core's [`Lifecycle`]. Lost at a restart: nothing
-//! that runs. The new actor probes, adopts what it finds, and goes on.
+//! Started by the groups' supervisor; owns the core's [`Lifecycle`]. A restart does not disturb running
+//! resources: the new actor probes and adopts them.
 
 pub(super) mod orders;
 mod outcomes;
@@ -47,85 +47,77 @@ use crate::{
     supervise::Slot,
 };
 
-/// What a group actor is told.
 #[derive(Debug)]
 pub enum GroupMsg {
     /// The registry or the lease has changed.
     Registry,
-    /// What a resource's actor tells.
     Agent(Told),
-    /// A report was committed, as this revision, or not.
+    /// The revision at which a report was committed, or the error.
     Reported(Result<Revision, RegistryError>),
-    /// What the registry knows now of what is missing here; nothing when that is not clear.
+    /// The missing prerequisite that the registry now records; the outer `None` means that the outcome is
+    /// unknown.
     LackTold(Option<Option<(ResourceName, String)>>),
-    /// The release was committed, or not.
     ReleaseDone(Result<(), RegistryError>),
-    /// A monitor has found something bad, and its recovery is to mend these.
+    /// A monitor has failed and requests recovery.
     Found {
-        /// Which monitor.
         monitor: MonitorName,
-        /// What its recovery mends.
+        /// The recovery targets.
         resources: Vec<ResourceName>,
-        /// What it found.
         why: String,
-        /// How often it may have them restarted here.
+        /// How many local restarts the monitor allows.
         restarts: u32,
-        /// It is no matter of what runs, and holds until the monitor says otherwise.
+        /// The fault does not depend on the running resources, and lasts until the monitor clears it.
         stands: bool,
     },
-    /// What that monitor looks at is well again.
+    /// The monitor is healthy again.
     Mended {
-        /// Which monitor.
         monitor: MonitorName,
     },
-    /// Time to look for what has become steady, and to repeat what did not get through.
+    /// Detects resources that have become stable, and retries failed requests.
     Tick,
 }
 
-/// What the group actors of one server share.
+/// State shared by the group actors of one server.
 #[derive(Clone)]
 pub struct Shared {
-    /// Who runs their resources.
     pub agents: Arc<Agents>,
-    /// What is up, for those who look at it.
+    /// The running resources, for the monitors.
     pub live: Arc<LiveResources>,
-    /// Which group has an actor that has not ended.
+    /// The groups that have a live actor.
     pub places: Arc<Places>,
 }
 
-/// The actor.
 pub struct GroupActor;
 
-/// Its state.
 pub struct State {
     context: Arc<Context>,
     shared: Shared,
     me: ActorRef<GroupMsg>,
-    /// How its resources' actors tell it something, across its own restarts.
+    /// The resource actors' callback, which stays valid across restarts of this actor.
     tell: Tell,
     group: GroupName,
     epoch: Epoch,
     life: Lifecycle,
     event: StartEvent,
-    /// What has been asked of each resource and not been answered.
+    /// The unanswered request of each resource.
     asked: BTreeMap<ResourceName, Asked>,
-    /// Where each resource was told that it is reached.
+    /// The addresses last passed to each resource.
     addresses: BTreeMap<ResourceName, String>,
-    /// What the probes have found; complete means that the group may begin.
+    /// Results of the initial probes. The group begins once all are in.
     found: BTreeMap<ResourceName, bool>,
     begun: bool,
     releasing: Option<Reason>,
     reporting: Reporting,
     lacking: Lacking,
     release: Release,
-    /// Ends noticed while the cluster was suspended.
+    /// Exits observed while the cluster was suspended.
     unwatched: Vec<(ResourceName, String)>,
-    /// The recovery ladder's counters as last seen.
+    /// The failure counters as last seen.
     counters: Item<Failures>,
-    /// Which configuration of the group it goes by.
+    /// Revision of the group configuration in use.
     configured: Revision,
     _follow: [Follow; 2],
-    /// Ends last: then the next ownership may begin here.
+    /// Dropped last, which lets the actor of the next epoch start.
     place: Place,
 }
 
@@ -141,13 +133,13 @@ impl Actor for GroupActor {
     ) -> Result<State, ActorProcessingErr> {
         let registry = context.state();
         let entry = registry.groups.get(&group).ok_or("the group is gone")?;
-        // A group that was taken out of the configuration is stopped as it was started, from memory.
-        // An actor that starts after that knows only what runs, and cleans it up before the release.
+        // A group removed from the configuration is stopped using the configuration in memory. An actor that
+        // starts after the removal knows only what is running, and cleans that up before the release.
         let config = entry.config.as_ref().map_or_else(nothing, |config| config.value.clone());
         let ownership = &entry.ownership.value;
         let event = ownership.assigned.as_ref().map_or(StartEvent::Start, |assigned| assigned.event);
         let now = context.ports.clock.now();
-        // What an earlier life of this node reported under the same ownership still stands.
+        // A report of an earlier incarnation in the same epoch is still valid.
         let before = entry.report.as_ref().map(|report| report.value.clone());
         let last = before.filter(|report| report.epoch == epoch && report.server == *context.me());
         let failures = &entry.failures.value;
@@ -161,20 +153,20 @@ impl Actor for GroupActor {
         let configured = entry.config.as_ref().map_or(Revision(0), |config| config.modified);
         let replaces = registry.revision_of(&Key::Report(group.clone()));
         let reporting = Reporting { confirmed: last.clone(), last, replaces, ..Reporting::default() };
-        // What an earlier life of this node has said of it may be over.
+        // A missing prerequisite reported by an earlier incarnation may be back by now.
         let told = registry.lacking.get(&group).is_some_and(|lack| lack.value.epoch == epoch);
         let said = (!told).then_some(None);
         shared.live.set(&group, std::iter::empty());
         slot.set(me.clone());
         let follow = [
             Follow::changes(context.lease_turns.subscribe(), me.clone(), || GroupMsg::Registry),
-            // Not in step: there may be thousands.
+            // Not aligned with the other timers: there may be thousands of groups.
             Follow::beats(tokio::time::Instant::now(), Duration::from_secs(1), me.clone(), || GroupMsg::Tick),
         ];
         let resources = life.resources().map(|(name, ..)| name);
         let place = Place::take((&shared.places, &shared.agents), &group, epoch, resources);
         let tell: Tell = Arc::new(move |told| {
-            slot.cast(GroupMsg::Agent(told)); // lost where nobody is there: asked again
+            slot.cast(GroupMsg::Agent(told)); // if lost, the request is repeated
         });
         let mut state = State {
             context,
@@ -215,12 +207,12 @@ impl Actor for GroupActor {
         match message {
             GroupMsg::Registry => state.look(),
             GroupMsg::Agent(Told::Ready(resource)) => {
-                // A new watch says anew what is missing.
+                // The new actor reports missing prerequisites again.
                 state.on(Event::Missing(resource.clone(), None));
                 if let Some(asked) = state.asked.get(&resource).copied() {
                     state.ask(&resource, asked.ask);
                 } else if state.begun {
-                    state.ask(&resource, Ask::Probe); // to watch again what runs
+                    state.ask(&resource, Ask::Probe); // restores the exit watch
                 }
             }
             GroupMsg::Agent(Told::Outcome(resource, epoch, outcome)) if epoch == state.epoch => {
@@ -230,11 +222,11 @@ impl Actor for GroupActor {
             GroupMsg::Reported(outcome) => state.reported(outcome),
             GroupMsg::LackTold(said) => state.lack_told(said),
             GroupMsg::ReleaseDone(outcome) => {
-                // Unclear is a question to the log: the registry says whether we still own it.
+                // If the outcome is unknown, the registry will show whether this server still owns the group.
                 state.release = match outcome {
                     Ok(()) => Release::Done,
                     Err(error) => {
-                        tracing::warn!(group = %state.group, %error, "the release did not get through; again");
+                        tracing::warn!(group = %state.group, %error, "cannot commit the release; retrying");
                         Release::Due
                     }
                 };
@@ -246,7 +238,7 @@ impl Actor for GroupActor {
             }
             GroupMsg::Mended { monitor } => state.on(Event::Mended { monitor }),
             GroupMsg::Tick => {
-                // In a suspended cluster nothing is tried again by itself.
+                // No automatic retries while the cluster is suspended.
                 if !state.is_suspended() {
                     state.on(Event::Tick);
                 }
@@ -263,15 +255,16 @@ impl Actor for GroupActor {
 }
 
 impl State {
-    /// The registry or the lease has changed: begin, release, or hear what was missed.
+    /// Reacts to a change of the registry or the lease: begins, reconfigures or releases the group, and
+    /// handles deferred exits.
     fn look(&mut self) {
         let registry = self.context.state();
         let Some(entry) = registry.groups.get(&self.group) else { return };
         let ownership = &entry.ownership.value;
         if ownership.epoch != self.epoch || ownership.owner.as_ref() != Some(self.context.me()) {
-            return; // the keeper ends this actor
+            return; // the reconciler stops this actor
         }
-        // A group that was taken out of the configuration is released, and stopped as it is.
+        // A group removed from the configuration is released, and stopped with its last configuration.
         if let Some(config) = &entry.config
             && config.modified != self.configured
             && self.begun
@@ -285,14 +278,14 @@ impl State {
         }
         if let Some(release) = &ownership.release
             && self.releasing.is_none()
-            // What relies on this group stops before it does; looked at again when that is so.
+            // Dependent groups stop first; this is re-evaluated when they have.
             && waits_for(&registry, &self.group).is_empty()
         {
             self.releasing = Some(release.reason.clone());
             self.on(Event::Release);
         }
         if entry.failures.modified != self.counters.modified {
-            // Counters alone go with steady work too; an operator's reset takes the history with them.
+            // Stable operation also clears the counters, but only an operator's reset clears the history too.
             let none = |failures: &Failures| *failures == Failures::default();
             let reset = none(&entry.failures.value) && !none(&self.counters.value);
             self.counters = entry.failures.clone();
@@ -308,7 +301,7 @@ impl State {
         }
     }
 
-    /// R6: what runs is adopted, and nothing is started before a grant of our own.
+    /// R6: running resources are adopted, and nothing starts until this node holds a lease.
     fn begin(&mut self) {
         let complete = self.life.resources().all(|(name, ..)| self.found.contains_key(name));
         if self.begun
@@ -319,8 +312,8 @@ impl State {
             return;
         }
         self.begun = true;
-        // What was started before, and whose check had not succeeded when this node ended, still has its
-        // time: its start is asked for again, and finds it running.
+        // A resource whose check had not yet succeeded when the previous node ended keeps its start timeout:
+        // the start is repeated and finds it running.
         let settles = |name: &ResourceName| {
             let before = self.reporting.last.as_ref().and_then(|last| last.resources.get(name));
             let checked = match self.life.config().resources.get(name).map(|config| &config.kind) {
@@ -349,7 +342,7 @@ impl State {
         }
         let up = |state| match state {
             ResourceState::Online | ResourceState::Intermediate => true,
-            // A check could not tell; before the group has begun, nobody could.
+            // After the group has begun, `Unknown` means an inconclusive check; before, it means not probed.
             ResourceState::Unknown => self.begun,
             _ => false,
         };
@@ -357,13 +350,13 @@ impl State {
         self.shared.live.set(&self.group, resources.map(|(name, ..)| name));
     }
 
-    /// Counters: proposed beside the work, so that counting does not delay a restart.
+    /// Proposes in the background, so that updating a counter does not delay a restart.
     fn tell_registry(&self, command: Command, why: Option<Reason>) {
         let context = self.context.clone();
         tokio::spawn(async move {
             let author = Author::Server(context.me().clone());
             if let Err(error) = propose(&context, author, command, why, Vec::new()).await {
-                tracing::warn!(%error, "a counter was not counted");
+                tracing::warn!(%error, "cannot update a failure counter");
             }
         });
     }
@@ -404,7 +397,7 @@ impl State {
                 self.tell_registry(Command::Steady { group, epoch, resource, monitors }, None);
             }
             Action::ClimbAnew(resource) => {
-                self.tell("group-tried-again", format!("{resource} is tried again on every server"));
+                self.tell("group-tried-again", format!("{resource} will be retried on every server"));
                 let (group, epoch) = (self.group.clone(), self.epoch);
                 self.tell_registry(Command::ClimbAnew { group, epoch, resource }, None);
             }

@@ -1,5 +1,4 @@
-//! What runs on this server at this moment, for those who look at it: earlier than the registry
-//! knows, and of this server only.
+//! The resources running on this server, for the monitors. This local view is ahead of the registry.
 
 use std::{
     collections::BTreeMap,
@@ -11,23 +10,22 @@ use tokio::sync::watch;
 
 use crate::ohas::crs::agents::ResourceKey;
 
-/// A resource that is up.
+/// A running resource.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Live {
-    /// The number of this run: every start, and every adoption, is another one.
+    /// Identifies this run: every start and every adoption gets a new number.
     pub run: u64,
-    /// How its process ended, when a monitor decides what follows.
+    /// How its process exited, for a monitor to act on.
     pub ended: Option<String>,
 }
 
-/// All resources that are up.
 pub type LiveMap = BTreeMap<ResourceKey, Live>;
 
-/// What the group actors have said.
+/// Written by the group actors.
 #[derive(Default)]
 pub struct LiveResources {
     all: watch::Sender<LiveMap>,
-    /// The last number given out.
+    /// The last run number issued.
     runs: AtomicU64,
 }
 
@@ -36,8 +34,8 @@ impl LiveResources {
         self.all.subscribe()
     }
 
-    /// These resources of a group are up, and no others. Those that were up before go on. Followers
-    /// are told only of what has changed.
+    /// Sets the group's running resources. Those already running keep their run number. Subscribers are
+    /// notified only of changes.
     pub(super) fn set<'a>(&self, group: &GroupName, up: impl Iterator<Item = &'a ResourceName>) {
         let up: Vec<&ResourceName> = up.collect();
         self.all.send_if_modified(|all| {
@@ -57,7 +55,7 @@ impl LiveResources {
         });
     }
 
-    /// The process of a resource that is up has ended.
+    /// Records the exit of a running resource's process.
     pub(super) fn ended(&self, key: &ResourceKey, how: String) {
         self.all.send_if_modified(|all| {
             let live = all.get_mut(key).filter(|live| live.ended.is_none());
@@ -65,7 +63,7 @@ impl LiveResources {
         });
     }
 
-    /// The group is no longer this server's.
+    /// Removes a group that this server no longer owns.
     pub(super) fn forget(&self, group: &GroupName) {
         self.set(group, std::iter::empty());
     }

@@ -1,5 +1,5 @@
-//! A group lacks something of the outside where it is. Every other server that could run it says whether
-//! that is missing here too, for as long as the group lacks it: the leader moves it only to who has it.
+//! Availability checks on behalf of other servers. While a group's owner lacks an external prerequisite, each
+//! other candidate reports whether it lacks it too. The leader moves the group only to a server that has it.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -15,13 +15,13 @@ use tokio::{
 
 use crate::{context::Context, ports::ResourceOrder, propose::propose, said::RegistryError};
 
-/// A lack that was told: of which ownership, of which resource, and since which change. What is back and
-/// missing again is another one, to which nobody has answered yet.
+/// Identifies a reported outage by group, epoch, resource and first revision. A recurrence is a new outage
+/// and needs new answers.
 type Told = (GroupName, Epoch, ResourceName, Revision);
-/// What is missing here, as that changes.
+/// Watches a missing local prerequisite.
 type Missing = watch::Receiver<Option<String>>;
 
-/// What this server looks at for others.
+/// The checks that this server runs for other servers' groups.
 #[derive(Default)]
 pub(super) struct Lookout(BTreeMap<Told, JoinHandle<()>>);
 
@@ -32,7 +32,8 @@ impl Drop for Lookout {
 }
 
 impl Lookout {
-    /// Looks for each group that lacks something elsewhere and could run here, and for no other.
+    /// Runs one check for each group that lacks a prerequisite elsewhere and could run here, and cancels the
+    /// rest.
     pub(super) fn follow(&mut self, context: &Arc<Context>, registry: &State) {
         let told = registry.lacking.iter().filter_map(|(group, lack)| {
             let entry = registry.groups.get(group)?;
@@ -61,7 +62,7 @@ impl Lookout {
     }
 }
 
-/// What the group would ask for here, had it come here.
+/// The requests that the group's floating IP addresses would make on this server.
 fn orders<'a>(
     context: &'a Context,
     config: &'a GroupConfig,
@@ -92,8 +93,8 @@ async fn look(context: Arc<Context>, (group, epoch, resource, _): Told, mut miss
     }
     let mut said = None;
     loop {
-        // What is seen here has to be younger than what the owner saw: a switch goes away from all of its
-        // servers, and comes back to them, and not to all at the same moment.
+        // The local observation must be newer than the owner's: the servers on a switch lose and regain their
+        // links at slightly different times.
         tokio::time::sleep(context.timing().path_lost).await;
         let what = missing.iter_mut().find_map(|one| one.borrow_and_update().clone());
         if said.as_ref() != Some(&what) {
@@ -102,7 +103,7 @@ async fn look(context: Arc<Context>, (group, epoch, resource, _): Told, mut miss
             let command = Command::Lacks { group, epoch, resource, server, what: what.clone() };
             match propose(&context, author, command, None, Vec::new()).await {
                 Ok(_) => said = Some(what),
-                Err(RegistryError::Refused(_)) => return, // nobody lacks it any more
+                Err(RegistryError::Refused(_)) => return, // the outage is over
                 Err(_) => continue,                       // there is no leader now
             }
         }

@@ -1,4 +1,4 @@
-//! The groups that this server owns: one actor each, as the registry says.
+//! Runs one actor for each group that the registry assigns to this server.
 
 pub mod group_actor;
 mod live;
@@ -36,7 +36,7 @@ use crate::{
 
 /// The group actors of one node.
 pub struct Groups {
-    /// Who starts and ends them.
+    /// The actor that starts and stops the group actors.
     pub keeper: Slot<GroupsMsg>,
     supervisor: Slot<SupervisorMsg>,
     owned: Mutex<BTreeMap<(GroupName, Epoch), Slot<GroupMsg>>>,
@@ -45,7 +45,6 @@ pub struct Groups {
 }
 
 impl Groups {
-    /// None yet; their resources will be run by these agents.
     #[must_use]
     pub fn new(agents: Arc<Agents>) -> Self {
         let shared = Shared { agents, live: Arc::default(), places: Arc::default() };
@@ -58,13 +57,12 @@ impl Groups {
         }
     }
 
-    /// The actor of an ownership.
     pub fn actor(&self, group: &GroupName, epoch: Epoch) -> Option<ActorRef<GroupMsg>> {
         let owned = self.owned.lock().unwrap_or_else(PoisonError::into_inner);
         owned.get(&(group.clone(), epoch))?.get()
     }
 
-    /// What runs on this server, as the group actors see it.
+    /// Watches the resources running on this server.
     pub fn live(&self) -> watch::Receiver<LiveMap> {
         self.shared.live.subscribe()
     }
@@ -77,7 +75,7 @@ impl Groups {
     }
 }
 
-/// The table of group actors; they come and go with ownership.
+/// The supervisor spec, with one child per owned group.
 pub fn children(context: &Arc<Context>, groups: &Groups) -> SupervisorSpec {
     let owned = groups.owned.lock().unwrap_or_else(PoisonError::into_inner);
     SupervisorSpec {
@@ -94,32 +92,30 @@ fn name_of((group, epoch): &(GroupName, Epoch)) -> String {
     format!("group {group} epoch {epoch}")
 }
 
-/// What the groups' keeper is told.
 pub enum GroupsMsg {
     /// The registry or the lease has changed.
     Registry,
-    /// What a lease's end has left here, and under which ownership.
+    /// The resources left running or frozen at lease expiry, with their epochs.
     Left(Vec<(ResourceKey, Epoch)>),
-    /// The actor of an ownership has ended: who waits for its place may begin.
+    /// A group actor has ended, so the actor of a later epoch may start.
     Free,
-    /// Do you still move? Then call this.
+    /// Liveness probe: the actor calls the function.
     Ping(Box<dyn FnOnce() + Send>),
 }
 
-/// How often the keeper looks when nothing happens.
+/// Reconciliation interval when nothing changes.
 const LOOK: Duration = Duration::from_secs(1);
 
-/// Keeps one group actor for each ownership of this server.
+/// Keeps one group actor for each group and epoch that this server owns.
 pub struct GroupsActor;
 
-/// Its state.
 pub struct State {
     context: Arc<Context>,
     groups: Arc<Groups>,
-    /// What a lease's end has left here and nobody has looked after yet.
+    /// Resources left at lease expiry and not yet handled.
     left: Vec<(ResourceKey, Epoch)>,
     lookout: Lookout,
-    /// The registry at the last look, whether the lease was held, and until when that look is enough.
+    /// The registry and lease state at the last pass, and until when that pass is valid.
     seen: Option<(Arc<Registry>, bool, Timestamp)>,
     _follow: [Follow; 4],
 }
@@ -139,7 +135,7 @@ impl Actor for GroupsActor {
             Follow::changes(context.registry.subscribe(), me.clone(), || GroupsMsg::Registry),
             Follow::changes(context.lease_turns.subscribe(), me.clone(), || GroupsMsg::Registry),
             Follow::changes(groups.shared.places.left(), me.clone(), || GroupsMsg::Free),
-            // A group whose actor was not started, for whatever reason, is not left at that.
+            // Retries any group actor that failed to start.
             Follow::beats(context.born, LOOK, me.clone(), || GroupsMsg::Registry),
         ];
         look_for_what_was_left(&context, me);
@@ -175,7 +171,7 @@ impl Actor for GroupsActor {
 }
 
 impl State {
-    /// Hundreds of changes at once are looked at once, and a lease that is renewed changes nothing.
+    /// Coalesces bursts of changes, and ignores lease renewals.
     fn has_seen_all(&mut self) -> bool {
         let (registry, now) = (self.context.state(), self.context.ports.clock.now());
         let holds = self.context.holds_lease();
@@ -209,14 +205,14 @@ impl State {
         for key in mine {
             match owned.get(&key) {
                 Some(slot) => {
-                    // Nobody there: it is being started, or what should have started it was lost.
+                    // The actor is still starting, or the request to start it was lost.
                     if !slot.cast(GroupMsg::Registry) {
                         groups.supervisor.cast(SupervisorMsg::Add(groups.child(context, &key, slot)));
                     }
                 }
                 // R42: without an actor the group is neither started nor released.
                 None if leftovers.contains_key(&key.0) && !planted::is(Planted::StartsOverLeftover) => {}
-                None if groups.shared.places.has_other(&key.0, key.1) => {} // looked at again when that has ended
+                None if groups.shared.places.has_other(&key.0, key.1) => {} // retried when that actor ends
                 None => {
                     let slot = Slot::default();
                     let child = groups.child(context, &key, &slot);
@@ -231,9 +227,9 @@ impl State {
         self.clean_up_what_was_left();
     }
 
-    /// A lease's end leaves what is frozen or only reads. Who still owns its group has it go on; what
-    /// is of an ownership that is over ends here. A grant says that the registry here is as far as the
-    /// leader's was (R4).
+    /// Lease expiry spares frozen and read-only resources. They continue if this server still owns their
+    /// group, and are stopped here if their epoch is over. Holding a lease proves that the local registry has
+    /// caught up with the leader's (R4).
     fn clean_up_what_was_left(&mut self) {
         if self.left.is_empty() || !self.context.holds_lease() {
             return;
@@ -248,17 +244,16 @@ impl State {
             if mine(&group, epoch) {
                 continue;
             }
-            // Of a later ownership of this server: its start ends what it finds first.
+            // This server owns the group in a later epoch, whose start first stops what it finds.
             if registry.owned_by(self.context.me()).any(|(name, _)| *name == group) {
                 continue;
             }
             let context = self.context.clone();
             tokio::spawn(async move {
-                let text =
-                    format!("{resource} was left at a lease's end; {group} is not owned here any more");
+                let text = format!("{resource} outlived the lease, and this server no longer owns {group}");
                 context.tell("left-over-ended", format!("group/{group}"), text);
                 if let Err(error) = context.ports.agent.end_left(&group, &resource, epoch).await {
-                    tracing::error!(%group, %resource, %error, "what a lease's end left was not ended");
+                    tracing::error!(%group, %resource, %error, "cannot stop a resource left at lease expiry");
                 }
             });
         }
@@ -273,7 +268,7 @@ fn look_for_what_was_left(context: &Arc<Context>, me: ActorRef<GroupsMsg>) {
                 let left = left.into_iter().map(|(group, name, epoch)| ((group, name), epoch)).collect();
                 let _ = me.cast(GroupsMsg::Left(left)); // it may be restarting, and then asks again
             }
-            Err(error) => tracing::error!(%error, "what a lease's end left here cannot be found out"),
+            Err(error) => tracing::error!(%error, "cannot list the resources left at lease expiry"),
         }
     });
 }
@@ -292,7 +287,7 @@ mod tests {
         supervise::Supervisor,
     };
 
-    /// The groups of kiki, which has just been given `web`.
+    /// The group actors of kiki, which has just been assigned `web`.
     async fn owned(machine: &Arc<Machine>) -> (Arc<Context>, Arc<Groups>) {
         let context = mock::node(mock::with_a_group(), machine);
         mock::found(&context).await;
@@ -349,7 +344,7 @@ mod tests {
         tokio::time::sleep(LOOK * 2).await;
         assert_ne!(actor().get_id(), first.get_id());
         assert_eq!(machine.done(), [""; 0], "nothing was started or stopped");
-        // And its end is noticed.
+        // The new actor notices the exit.
         machine.kill("web", "service");
         tokio::time::sleep(LOOK * 2).await;
         assert_eq!(machine.done(), ["start service"]);

@@ -1,6 +1,6 @@
-//! An ownership's place on this server. Two actors of one group, of an earlier and a later ownership, would
-//! share its resources' actors: the answers to one would go to the other, and the end of the first would end
-//! what the second has asked. So the later one begins when the earlier one has ended.
+//! Allows only one actor per group at a time. Actors of two epochs would share the resource actors: replies
+//! would reach the wrong one, and the first one's exit would cancel the second one's requests. So the later
+//! actor starts only after the earlier one has ended.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,7 +12,7 @@ use tokio::sync::watch;
 
 use crate::ohas::crs::agents::Agents;
 
-/// Whose actor lives.
+/// The epoch of each group's live actor.
 #[derive(Default)]
 pub struct Places {
     held: Mutex<BTreeMap<GroupName, Epoch>>,
@@ -24,18 +24,18 @@ impl Places {
         self.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether the actor of another ownership of this group has not ended yet.
+    /// Whether an actor of this group is still alive in another epoch.
     pub(super) fn has_other(&self, group: &GroupName, epoch: Epoch) -> bool {
         self.held().get(group).is_some_and(|other| *other != epoch)
     }
 
-    /// Changes whenever an actor has ended: who waits for its place may begin.
+    /// Changes whenever an actor ends.
     pub(super) fn left(&self) -> watch::Receiver<()> {
         self.left.subscribe()
     }
 }
 
-/// Held by a group's actor as long as it lives, however it ends.
+/// Held by a group actor for its lifetime. Dropping it removes the group's resource actors.
 pub(super) struct Place {
     places: Arc<Places>,
     agents: Arc<Agents>,
@@ -61,7 +61,7 @@ impl Place {
         }
     }
 
-    /// These are the group's resources too, from now on.
+    /// Adds resources to those removed on drop.
     pub(super) fn holds<'a>(&mut self, resources: impl Iterator<Item = &'a ResourceName>) {
         for resource in resources.filter(|resource| !self.resources.contains(*resource)).collect::<Vec<_>>() {
             self.resources.insert(resource.clone());
@@ -103,7 +103,7 @@ mod tests {
         assert!(left.has_changed().unwrap());
         left.mark_unchanged();
 
-        // A place that somebody else has taken since is not given up.
+        // Dropping does not release a slot that a later epoch has taken.
         let (before, after) = (take(2), take(3));
         drop(before);
         assert!(places.has_other(&group, Epoch(2)), "the place is the later one's");

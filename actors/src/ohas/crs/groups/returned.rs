@@ -1,6 +1,6 @@
-//! This server is back after a failure: for each group that another one runs by now, the `recover` commands of
-//! its programs run here once. They only look after this server: they belong to no resource, need no lease, and
-//! end with the node.
+//! After this server returns from a failure, runs the `recover` commands once for each group that now runs
+//! elsewhere. They only clean up this server: they belong to no resource, need no lease, and end with the
+//! node.
 
 use std::{
     collections::BTreeSet,
@@ -24,12 +24,12 @@ use tasuki_core::{
 
 use crate::context::Context;
 
-/// The groups that have had their turn since this node started.
+/// The groups already handled since this node started.
 #[derive(Default)]
 pub(super) struct Returned(Mutex<BTreeSet<GroupName>>);
 
 impl Returned {
-    /// Runs what is due now.
+    /// Runs the commands that are due.
     pub(super) fn follow(&self, context: &Arc<Context>, registry: &State) {
         let mine = *context.incarnation.borrow();
         let back = registry.presence(context.me()).filter(|presence| presence.incarnation == mine);
@@ -49,7 +49,7 @@ impl Returned {
     }
 }
 
-/// A command, and what people call it.
+/// A command with its display name.
 type Order = (String, LookOrder);
 
 fn orders(context: &Context, registry: &State, group: &GroupName) -> Vec<Order> {
@@ -89,7 +89,7 @@ async fn recover(context: Arc<Context>, (whose, order): Order) {
     let object = format!("resource/{whose}");
     let failed = match context.ports.prober.look(&order).await {
         Ok(answer) if answer.code == 0 => {
-            let text = format!("{whose} runs elsewhere; its recover command has ended well here");
+            let text = format!("{whose} runs elsewhere; its recover command succeeded here");
             context.tell("recovered", object, text);
             return;
         }

@@ -1,4 +1,4 @@
-//! One look of a monitor, with its time-out.
+//! Runs a monitor's probes, with a timeout.
 
 use std::{sync::Arc, time::Duration};
 
@@ -12,29 +12,30 @@ use tokio::{sync::mpsc, time::timeout};
 use super::mirror;
 use crate::{context::Context, follow::Follow, ohas::mirrors::MirrorsHandle};
 
-/// Ports keep their time-outs themselves, and name what took so long; this is for one that hangs.
+/// Grace period beyond a probe's own timeout, in case the port hangs. Ports enforce timeouts themselves and
+/// name the slow step.
 pub(super) const PATIENCE: Duration = Duration::from_secs(2);
 
-/// What came of a look.
+/// The result of a probe.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Seen {
-    /// All is well, or what is wrong.
+    /// Healthy, or the fault.
     Judged(Result<(), String>),
-    /// It is not well, but mends by itself.
+    /// Degraded, but expected to recover by itself.
     Doubtful(String),
-    /// Nobody could look.
+    /// The probe could not be run in time, so the target's state is unknown.
     Late(String),
 }
 
-/// Looks whenever it is told to. There is one for all looks of a monitor, because to begin a task for each costs as much as
-/// the look itself. Dropped, it ends the look that is under way.
+/// Runs a monitor's probes on request in one long-lived task, because spawning a task costs as much as a
+/// probe. Dropping it cancels the probe in progress.
 pub(super) struct Looker {
     tell: mpsc::UnboundedSender<u64>,
     _looks: Follow,
 }
 
 impl Looker {
-    /// Tells what came of each look, with its number.
+    /// `seen` receives each probe's number and result.
     pub(super) fn start(
         context: Arc<Context>,
         mirrors: MirrorsHandle,
@@ -51,13 +52,12 @@ impl Looker {
         Self { tell, _looks: looks }
     }
 
-    /// Looks once.
+    /// Requests one probe.
     pub(super) fn look(&self, number: u64) {
         let _it_looks_for_as_long_as_this_is_there = self.tell.send(number);
     }
 }
 
-/// Looks once.
 async fn look(
     context: &Context,
     mirrors: &MirrorsHandle,
@@ -73,7 +73,7 @@ async fn look(
     };
     if let Some(order) = order {
         let limit = order.limit + PATIENCE;
-        let late = |_| Err(LookError::Late(format!("the look did not end within {limit:?}")));
+        let late = |_| Err(LookError::Late(format!("the probe did not finish within {limit:?}")));
         return read(timeout(limit, context.ports.prober.look(&order)).await.unwrap_or_else(late));
     }
     if config.kind.is_of_mirror()
@@ -84,7 +84,7 @@ async fn look(
     match &config.kind {
         MonitorKind::Mirror => mirror::copy(context, mirrors, config),
         MonitorKind::MirrorLink => mirror::link(context, mirrors, config),
-        _ => Seen::Judged(Ok(())), // the end of a process is told, not looked for
+        _ => Seen::Judged(Ok(())), // process exits are reported, not polled
     }
 }
 

@@ -1,5 +1,5 @@
-//! What the monitors of mirrored disks see: this server's copy (`mdw`), and the link between the
-//! copies (`mdnw`). They ask the registry, and what is known of the volume on this server.
+//! The probes of the mirrored disk monitors: the local replica (`mdw`) and the replication link (`mdnw`).
+//! They read the registry and the volume's local state.
 
 use tasuki_core::{
     config::MonitorConfig,
@@ -16,21 +16,21 @@ use crate::{
     ports::volumes::{PeerView, VolumeView},
 };
 
-/// Waits while the copy is being opened, as it is when the node starts: how it is then is not known yet,
-/// and what is said stands until the next look.
+/// Waits while the replica is being opened, as at node start. Its state is unknown until then, and a result
+/// would stand until the next probe.
 pub async fn settled(mirrors: &MirrorsHandle, config: &MonitorConfig) -> Result<(), Seen> {
     let Some(name) = volume(config) else { return Ok(()) };
-    let opening = || Seen::Doubtful("the copy here is still being opened".to_owned());
+    let opening = || Seen::Doubtful("the local replica is still being opened".to_owned());
     timeout(config.timeout, mirrors.settled(&name)).await.map_err(|_| opening())
 }
 
-/// When what the registry has of the volume changed last: opened, up to date, left behind.
+/// The revision of the volume's last change in the registry.
 pub fn facts_of(registry: &State, config: &MonitorConfig) -> Option<Revision> {
     let name = volume(config).filter(|_| config.kind.is_of_mirror())?;
     registry.volumes.get(&name).map(|item| item.modified)
 }
 
-/// The state of this server's copy.
+/// Probes the local replica.
 pub fn copy(context: &Context, mirrors: &MirrorsHandle, config: &MonitorConfig) -> Seen {
     let Some(name) = volume(config) else { return well() };
     let registry = context.state();
@@ -38,7 +38,7 @@ pub fn copy(context: &Context, mirrors: &MirrorsHandle, config: &MonitorConfig) 
     judge_copy(facts, view(mirrors, &name).as_ref(), context.me())
 }
 
-/// The link between the copies, seen from here.
+/// Probes the replication link from this side.
 pub fn link(context: &Context, mirrors: &MirrorsHandle, config: &MonitorConfig) -> Seen {
     let Some(name) = volume(config) else { return well() };
     let registry = context.state();
@@ -65,24 +65,24 @@ fn bad(why: impl Into<String>) -> Seen {
 
 fn judge_copy(facts: Option<&Volume>, view: Option<&VolumeView>, me: &ServerName) -> Seen {
     let Some(facts) = facts else { return Seen::Doubtful("never opened yet: it has no data".to_owned()) };
-    let Some(view) = view else { return bad("the copy here could not be opened") };
+    let Some(view) = view else { return bad("the local replica could not be opened") };
     let target = |one: &&PeerView| matches!(one.link, LinkState::SyncTarget | LinkState::Paused);
     if let Some(source) = view.peers.iter().find(target).filter(|_| view.role == Role::Secondary) {
         let paused = if source.link == LinkState::Paused { ", paused" } else { "" };
-        return Seen::Doubtful(format!("being brought up to date from {}{paused}", source.server));
+        return Seen::Doubtful(format!("resyncing from {}{paused}", source.server));
     }
     match DiskState::of(view.disk, Some(facts.good.contains(me))) {
         DiskState::UpToDate => well(),
-        other => bad(format!("the copy here is {other}")),
+        other => bad(format!("the local replica is {other}")),
     }
 }
 
 fn judge_link(owner: Option<&ServerName>, view: Option<&VolumeView>, me: &ServerName) -> Seen {
-    // Only who has it open calls the others: without one there is no link that could be lost.
+    // Only the primary connects to its peers, so without one there is no link to lose.
     let Some(owner) = owner else { return well() };
-    let Some(view) = view else { return bad("the copy here could not be opened") };
+    let Some(view) = view else { return bad("the local replica could not be opened") };
     if view.peers.is_empty() && owner != me {
-        return bad(format!("{owner} has it open and is not connected"));
+        return bad(format!("the primary, {owner}, is not connected"));
     }
     let lost = |link| matches!(link, LinkState::Disconnected | LinkState::Handshaking | LinkState::Diverged);
     let mut gone: Vec<&str> =
@@ -145,9 +145,9 @@ mod tests {
         let copied = seen(Role::Secondary, DiskState::Inconsistent, Some(LinkState::SyncTarget));
         assert!(matches!(judge_copy(Some(&one), Some(&copied), &lala), Seen::Doubtful(_)));
         let old = seen(Role::Secondary, DiskState::Consistent, None);
-        assert_eq!(judge_copy(Some(&one), Some(&old), &lala), bad("the copy here is Outdated"));
+        assert_eq!(judge_copy(Some(&one), Some(&old), &lala), bad("the local replica is Outdated"));
         let failed = seen(Role::Secondary, DiskState::Failed, None);
-        assert_eq!(judge_copy(Some(&one), Some(&failed), &lala), bad("the copy here is Failed"));
+        assert_eq!(judge_copy(Some(&one), Some(&failed), &lala), bad("the local replica is Failed"));
         assert!(matches!(judge_copy(None, Some(&old), &lala), Seen::Doubtful(_)));
     }
 

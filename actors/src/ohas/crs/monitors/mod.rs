@@ -1,4 +1,4 @@
-//! The monitors of this server: one actor each, as the configuration says.
+//! Runs one actor for each configured monitor.
 
 mod look;
 mod mirror;
@@ -19,7 +19,7 @@ use crate::{
     supervise::{Child, Intensity, Slot, Strategy, SupervisorMsg, SupervisorSpec},
 };
 
-/// The monitors' actors of one node.
+/// The monitor actors of one node.
 pub struct Monitors {
     groups: Arc<Groups>,
     mirrors: MirrorsHandle,
@@ -28,13 +28,12 @@ pub struct Monitors {
 }
 
 impl Monitors {
-    /// None yet. They tell these groups what they find, and look at these volumes.
+    /// The monitors request recovery from `groups`.
     #[must_use]
     pub fn new(groups: Arc<Groups>, mirrors: MirrorsHandle) -> Self {
         Self { groups, mirrors, supervisor: Slot::default(), configured: Mutex::default() }
     }
 
-    /// The actor of a monitor.
     pub fn actor(&self, monitor: &MonitorName) -> Option<ActorRef<WatchMsg>> {
         self.configured.lock().unwrap_or_else(PoisonError::into_inner).get(monitor)?.get()
     }
@@ -47,7 +46,7 @@ impl Monitors {
         })
     }
 
-    /// Starts an actor for each configured monitor, and ends those that are configured no more.
+    /// Starts an actor for each configured monitor, and stops those of removed monitors.
     pub fn follow(&self, context: &Arc<Context>) {
         let registry = context.state();
         let mut configured = self.configured.lock().unwrap_or_else(PoisonError::into_inner);
@@ -71,7 +70,7 @@ impl Monitors {
     }
 }
 
-/// The table of monitors; they come and go with the configuration.
+/// The supervisor spec, with one child per monitor.
 pub fn children(context: &Arc<Context>, monitors: &Monitors) -> SupervisorSpec {
     let configured = monitors.configured.lock().unwrap_or_else(PoisonError::into_inner);
     SupervisorSpec {

@@ -1,7 +1,7 @@
-//! One monitor on this server.
+//! Runs one monitor on this server.
 //!
-//! Started by the monitors' supervisor; owns the core's [`Watch`] and the look under way. Lost at a
-//! restart: failed looks so far, and what was left of a delay. What it watches runs on.
+//! Started by the monitors' supervisor; owns the core's [`Watch`] and the probe in progress. A restart loses
+//! the count of failed probes and the rest of any delay. The target is not affected.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -37,32 +37,28 @@ use crate::{
     supervise::Slot,
 };
 
-/// What a monitor's actor is told.
 #[derive(Debug)]
 pub enum WatchMsg {
     /// The registry has changed.
     Registry,
-    /// What runs on this server has changed.
+    /// The set of running resources has changed.
     Live,
-    /// This machine tells that what is looked at has changed.
+    /// The operating system reports a change of the probed object.
     Told,
-    /// The time has come that the machine waits for.
+    /// The state machine's timer has fired.
     Tick,
-    /// What came of a look, and of which.
+    /// A probe's number and result.
     Answer(u64, Seen),
-    /// A report was committed, or not.
     Reported(Result<(), RegistryError>),
-    /// Time to repeat a report that did not get through.
+    /// Retries a failed report.
     Again,
 }
 
-/// After a report that did not get through.
+/// Delay before a failed report is retried.
 const AGAIN: Duration = Duration::from_millis(500);
 
-/// The actor.
 pub struct MonitorActor;
 
-/// Its state.
 pub struct State {
     context: Arc<Context>,
     groups: Arc<Groups>,
@@ -72,36 +68,37 @@ pub struct State {
     config: Arc<MonitorConfig>,
     modified: Revision,
     watch: Watch,
-    /// What of its target runs here: each run with its number, and whether its end was told.
+    /// The target's local runs by number, and whether each one's exit was reported.
     target: BTreeMap<u64, bool>,
     suspended: bool,
-    /// An operator has this one not look.
+    /// An operator has suspended this monitor.
     set_aside: bool,
-    /// When an operator said last that it fails.
+    /// Revision of the last failure injected by an operator.
     said: Option<Revision>,
-    /// What it looks at in the registry, as of when.
+    /// Revision of the registry data that the monitor probes.
     facts: Option<Revision>,
-    /// The servers that find it bad and ask how it is here.
+    /// The servers on which the monitor has failed, and which wait for this server's result.
     asked: BTreeSet<ServerName>,
-    /// Since when it is bad here, and which groups were better off elsewhere when the last look began: a
-    /// fault that is over by now must not move them.
+    /// When the monitor failed here, and which groups had a better server when the last probe began: a fault
+    /// that has cleared since must not move them.
     bad_since: Option<Timestamp>,
     better: BTreeSet<GroupName>,
-    /// The number of the last look.
+    /// The number of the last probe.
     looks: u64,
     looker: Option<Looker>,
-    /// It is at the last look still.
+    /// The last probe is still running.
     is_looking: bool,
-    /// When it is told of a time that has come.
+    /// When the timer fires.
     wake: Option<Timestamp>,
     alarm: Alarm,
     reporting: Reporting,
     _live: Follow,
-    /// For what this machine tells of.
+    /// Forwards the operating system's change notifications.
     told: Option<Follow>,
 }
 
-/// When what it looks at in the registry changed last: a mirrored disk, or other monitors.
+/// Revision of the last change to the registry data that the monitor probes: a mirrored disk, or other
+/// monitors.
 fn facts_of(registry: &Registry, config: &MonitorConfig) -> Option<Revision> {
     mirror::facts_of(registry, config).or_else(|| last_said(registry, config))
 }
@@ -110,7 +107,7 @@ fn facts_of(registry: &Registry, config: &MonitorConfig) -> Option<Revision> {
 struct Reporting {
     due: Option<MonitorReport>,
     under_way: Option<MonitorReport>,
-    /// The last one; once there is one, the registry as this server sees it is behind.
+    /// The last report sent. Once set, it supersedes the local registry, which may be behind.
     said: Option<MonitorReport>,
 }
 
@@ -191,7 +188,7 @@ impl Actor for MonitorActor {
                     Seen::Late(why) => Event::Late(why),
                 });
             }
-            WatchMsg::Answer(..) => {} // of a look that was given up
+            WatchMsg::Answer(..) => {} // from a cancelled probe
             WatchMsg::Reported(outcome) => state.reported(outcome),
             WatchMsg::Again => state.report_if_due(),
         }
@@ -200,7 +197,7 @@ impl Actor for MonitorActor {
 }
 
 impl State {
-    /// With this configuration, from the beginning.
+    /// Starts afresh with the current configuration.
     fn begin(&mut self, registry: &Registry) {
         self.suspended = registry.cluster_mode() == ClusterMode::Suspended;
         let entry = registry.monitors.get(&self.name);
@@ -220,7 +217,7 @@ impl State {
 
     fn registry(&mut self) {
         let registry = self.context.state();
-        let Some(entry) = registry.monitors.get(&self.name) else { return }; // the keeper ends this actor
+        let Some(entry) = registry.monitors.get(&self.name) else { return }; // the reconciler stops this actor
         if entry.config.modified != self.modified {
             self.stop_looking();
             self.take_back();
@@ -244,14 +241,14 @@ impl State {
         self.report_if_missing();
     }
 
-    /// What it had found counts no more, for those whose recovery it asked for so far.
+    /// Withdraws a reported failure from the current recovery targets.
     fn take_back(&mut self) {
         if self.watch.state() == MonitorState::Error {
             self.perform(Action::Mended);
         }
     }
 
-    /// What an operator says of it.
+    /// Applies an operator's suspension or injected failure.
     fn operator(&mut self, registry: &Registry) {
         let Some(entry) = registry.monitors.get(&self.name) else { return };
         let set_aside = entry.suspended.is_some();
@@ -263,11 +260,11 @@ impl State {
         if std::mem::replace(&mut self.said, said) != said
             && failed.is_some_and(|failed| failed.value == *self.context.me())
         {
-            self.on(Event::Said("an operator says so, to try its recovery".to_owned()));
+            self.on(Event::Said("failure injected by an operator to test recovery".to_owned()));
         }
     }
 
-    /// What others find matters for what is outside: they are told, and listened to.
+    /// For an external target, exchanges results with the other servers.
     fn others(&mut self, registry: &Registry) {
         if !self.config.kind.is_outside() {
             return;
@@ -282,7 +279,7 @@ impl State {
         }
     }
 
-    /// The groups here that this concerns and that would be better off elsewhere.
+    /// The affected local groups that have a better server.
     fn better_off(&self, registry: &Registry) -> BTreeSet<GroupName> {
         let (me, now) = (self.context.me(), self.context.ports.clock.now());
         let limit = (self.config.timeout + PATIENCE) * (self.config.retries + 1);
@@ -293,7 +290,7 @@ impl State {
             .collect()
     }
 
-    /// What runs of its target has changed: a new run is a new target.
+    /// Tracks the target's runs, treating each new run as a new target.
     fn live(&mut self) {
         let Some(target) = self.config.target.clone() else { return };
         let live = self.groups.live().borrow().clone();
@@ -339,7 +336,7 @@ impl State {
                     self.better = self.better_off(&self.context.state());
                 }
                 let is_free = !std::mem::replace(&mut self.is_looking, true);
-                // Nobody waits for the other look any more.
+                // A probe that is still running is cancelled.
                 let looker = self.looker.take().filter(|_| is_free).unwrap_or_else(|| self.new_looker());
                 looker.look(self.looks);
                 self.looker = Some(looker);
@@ -353,7 +350,7 @@ impl State {
                 self.bad_since.get_or_insert(self.context.ports.clock.now());
                 let outside = self.config.kind.is_outside();
                 if outside && self.watch.repeats() {
-                    self.better = self.better_off(&self.context.state()); // no look did
+                    self.better = self.better_off(&self.context.state()); // no probe updated it
                 }
                 let stands = self.told.is_some();
                 self.tell_groups(
@@ -374,7 +371,7 @@ impl State {
         }
     }
 
-    /// Those whose recovery this monitor asks for, on this server.
+    /// Sends a message to the local groups that are this monitor's recovery targets.
     fn tell_groups(
         &self,
         which: impl Fn(&GroupName) -> bool,
@@ -393,8 +390,8 @@ impl State {
 
     fn tell(&self, report: &MonitorReport) {
         let (kind, text) = match report.state {
-            MonitorState::Normal => ("monitor-normal", "finds nothing wrong"),
-            MonitorState::Caution | MonitorState::Error => ("monitor-error", "has found something wrong"),
+            MonitorState::Normal => ("monitor-normal", "is healthy"),
+            MonitorState::Caution | MonitorState::Error => ("monitor-error", "has detected a fault"),
             MonitorState::Unused | MonitorState::Unknown => return,
         };
         let detail = if report.detail.is_empty() { String::new() } else { format!(": {}", report.detail) };
@@ -425,8 +422,8 @@ impl State {
         });
     }
 
-    /// A server's reports are refused before it is counted as up, and forgotten when it is counted
-    /// as down: once it is up they are said again.
+    /// The registry refuses a server's reports until it is up and drops them when it goes down, so they are
+    /// resent once it is up.
     fn report_if_missing(&mut self) {
         if self.reporting.under_way.is_some() || self.reporting.due.is_some() {
             return;
@@ -451,7 +448,7 @@ impl State {
                 self.report_if_missing();
             }
             Err(error) => {
-                tracing::debug!(monitor = %self.name, %error, "a monitor's report did not get through; again");
+                tracing::debug!(monitor = %self.name, %error, "cannot commit a monitor's report; retrying");
                 self.reporting.due = self.reporting.due.take().or(report);
                 drop(self.me.send_after(AGAIN, || WatchMsg::Again));
             }
@@ -459,7 +456,7 @@ impl State {
     }
 
     fn stop_looking(&mut self) {
-        self.looks += 1; // what it had to say counts no more
+        self.looks += 1; // invalidates a pending result
         (self.looker, self.is_looking) = (None, false);
     }
 

@@ -1,5 +1,4 @@
-//! What is asked of a group's resources: each operation with all that its agent is told, and asked again
-//! when no answer comes.
+//! Builds the requests to a group's resource actors, and repeats those that go unanswered.
 
 use std::time::Duration;
 
@@ -30,19 +29,18 @@ pub(super) enum Ask {
     Stop,
 }
 
-/// What has been asked of a resource and not been answered.
+/// An unanswered request.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Asked {
     pub ask: Ask,
-    /// Since when.
     pub at: Timestamp,
-    /// It was answered by "I do not know": asked again at the next look.
+    /// The answer was inconclusive: repeat at the next tick.
     pub again: bool,
 }
 
-/// A resource's actor that is not there after that will not come.
+/// A resource actor that has not started within this time is assumed lost.
 const LOST: Duration = Duration::from_millis(500);
-/// An operation that has no time-out of its own has ended after that.
+/// Added to an operation's own timeout, if it has one, before the answer counts as overdue.
 const LONG: Duration = Duration::from_secs(60);
 
 impl State {
@@ -56,7 +54,7 @@ impl State {
         self.asked.insert(resource.clone(), Asked { ask, at, again: false });
         let key = (self.group.clone(), resource.clone());
         let agent = self.shared.agents.ensure(&self.context, &key, Role::of(&order.kind), &self.tell);
-        // When nobody is there yet, we ask again once somebody is.
+        // If the actor has not started yet, the request is repeated once it has.
         agent.cast(match ask {
             Ask::Probe => ResourceMsg::Probe(order),
             Ask::Start => ResourceMsg::Start(order),
@@ -65,11 +63,11 @@ impl State {
         });
     }
 
-    /// Asks again where nobody is there to answer, or an answer is long overdue: a message to an actor that
-    /// is being started or replaced is lost. What has been done already is found done.
+    /// Repeats requests whose actor is missing or whose answer is long overdue, because a message to an actor
+    /// that is starting or being replaced is lost. The operations are idempotent.
     pub(super) fn ask_again(&mut self) {
         let now = self.context.ports.clock.now();
-        // A start that waits for a cable waits as long as that takes.
+        // A start that waits for a link has no timeout.
         let waits = |resource: &ResourceName| self.life.lack().is_some_and(|(name, _)| name == resource);
         let is_lost = |(resource, asked): &(&ResourceName, &Asked)| {
             let key = (self.group.clone(), (*resource).clone());
@@ -90,7 +88,7 @@ impl State {
         }
     }
 
-    /// Programs that are told by a file where to listen learn of other addresses while they run.
+    /// Passes address changes to running programs that read their listen addresses from a file.
     pub(super) fn follow_addresses(&mut self) {
         if !self.begun || self.releasing.is_some() || self.is_suspended() {
             return;
@@ -103,14 +101,14 @@ impl State {
         }
         let now = in_words(&addresses_of(&self.context.state(), &self.group, self.context.me()));
         for resource in told {
-            // Also where that is not known any more: after a restart of this actor.
+            // Also when the last addresses are unknown, after a restart of this actor.
             if !self.asked.contains_key(&resource) && self.addresses.get(&resource) != Some(&now) {
                 self.on(Event::OtherAddresses(resource));
             }
         }
     }
 
-    /// After how long an answer is overdue: what its programs may take, the killing of them, and some more.
+    /// When an answer is overdue: the operation's timeout, the same again for killing it, and a margin.
     fn patience(&self, resource: &ResourceName, ask: Ask) -> Duration {
         let config = self.life.config().resources.get(resource);
         let (start, stop) = config.map(|config| config.kind.limits()).unwrap_or_default();
@@ -126,7 +124,7 @@ impl State {
         let config = if ask == Ask::Reload { self.life.wanted() } else { self.life.config() };
         let (registry, me) = (self.context.state(), self.context.me());
         let of = config.resources.get(resource)?;
-        // A program that learns of other end points is otherwise as it was started.
+        // Apart from its end points, such a program keeps the configuration that it was started with.
         let runs = self.life.config().resources.get(resource).filter(|_| EndPointsFile::of(of).is_some());
         let kind = registry.as_run(runs.unwrap_or(of).kind.on(me), me);
         let previous = registry.groups.get(&self.group).and_then(|g| g.ownership.value.previous.clone());

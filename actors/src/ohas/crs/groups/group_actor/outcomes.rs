@@ -1,4 +1,4 @@
-//! What comes of what a group's resources were asked, and what they do by themselves.
+//! Handles the results of resource operations, and the resources' exits and checks.
 
 use tasuki_core::{
     config::{MonitorConfig, MonitorKind, ResourceKind},
@@ -28,20 +28,20 @@ impl State {
         };
         if let Some(ask) = answers {
             if self.asked.get(&resource).map(|asked| asked.ask) != Some(ask) {
-                return; // overtaken
+                return; // superseded
             }
             self.asked.remove(&resource);
         }
         match outcome {
             Outcome::Probed(Err(error)) => {
-                // Unknown is not stopped: asked again, and nothing begins before it is known.
+                // Unknown does not mean stopped: probe again, and begin nothing until the state is known.
                 tracing::warn!(%resource, error, "the probe failed; probing again");
                 let at = self.context.ports.clock.now();
                 self.asked.insert(resource, Asked { ask: Ask::Probe, at, again: true });
             }
             Outcome::Probed(Ok(true)) if self.begun => {}
             Outcome::Probed(Ok(false)) if self.begun => {
-                self.ended(resource, "it was found ended".into());
+                self.ended(resource, "it is no longer running".into());
             }
             Outcome::Probed(Ok(runs)) => {
                 self.found.insert(resource, runs);
@@ -51,7 +51,7 @@ impl State {
             Outcome::Started(Err(why)) => self.on(Event::StartFailed(resource, why)),
             Outcome::Reloaded(taken, kind) => {
                 if taken == Reload::Taken {
-                    self.tell("resource-changed", format!("{resource} runs on with its new parameters"));
+                    self.tell("resource-changed", format!("{resource} was reloaded with its new parameters"));
                 }
                 match taken {
                     Reload::Taken | Reload::Known => self.on(Event::Reloaded(resource.clone(), kind)),
@@ -59,7 +59,7 @@ impl State {
                     Reload::NotTaken => {}
                 }
                 if !self.asked.contains_key(&resource) {
-                    self.ask(&resource, Ask::Probe); // to watch it again, as what it is now
+                    self.ask(&resource, Ask::Probe); // restores the watch, with the new parameters
                 }
             }
             Outcome::Stopped(Ok(())) => {
@@ -71,7 +71,7 @@ impl State {
             Outcome::Unfit(why) => self.on(Event::Unfit(resource, why)),
             Outcome::Misconfigured(why) => self.on(Event::Misconfigured(resource, why)),
             Outcome::Stopped(Err(why)) => self.on(Event::StopFailed(resource, why)),
-            // Found running, and ended before the group could begin: begun as what does not run.
+            // It was running when probed, but exited before the group began: treat it as stopped.
             Outcome::Ended(_) if !self.begun => {
                 self.found.entry(resource).and_modify(|runs| *runs = false);
             }
@@ -81,10 +81,11 @@ impl State {
                 self.ended(resource, how);
             }
             Outcome::Missing(what) => self.on(Event::Missing(resource, what)),
-            // Before the group has begun, or after it was to stop, nobody acts on a check.
+            // Checks are ignored before the group has begun, during its release, and while the cluster is
+            // suspended.
             Outcome::Checked(_) if !self.begun || self.releasing.is_some() || self.is_suspended() => {}
             Outcome::Checked(Checked::Is(state, detail)) => self.on(Event::Checked(resource, state, detail)),
-            // Not started yet is not stopped on purpose.
+            // A resource that is still starting was not stopped intentionally.
             Outcome::Checked(Checked::StoppedOnPurpose(why)) if self.life.settles(&resource) => {
                 self.on(Event::Checked(resource, CheckedState::Failed(why), String::new()));
             }
@@ -92,8 +93,8 @@ impl State {
         }
     }
 
-    /// What follows the end of a process: the recovery of the monitors that watch it here, or the
-    /// resource's own, unless nobody is to watch it.
+    /// Handles a process exit: by the recovery of its local `pid` monitors, or else by the resource's own
+    /// unless `watch` is off.
     pub(super) fn ended(&mut self, resource: ResourceName, how: String) {
         let registry = self.context.state();
         let me = self.context.me();
@@ -108,14 +109,14 @@ impl State {
         self.shared.live.ended(&(self.group.clone(), resource.clone()), how.clone());
         let kind = self.life.config().resources.get(&resource).map(|config| &config.kind);
         let unwatched = matches!(kind, Some(ResourceKind::Exec(exec)) if !exec.wait && !exec.watch);
-        // A monitor looks at what is up, and not at what is starting.
+        // Monitors cover running resources, not starting ones.
         if (!by_a_monitor || self.life.settles(&resource)) && !unwatched {
             self.on(Event::Ended(resource, how));
         }
     }
 
-    /// A resource that stands for itself is not wanted any more when somebody stopped it past the
-    /// cluster. A group has others to keep up, so there it is a failure like any other.
+    /// A standalone resource that was stopped outside the cluster stays stopped. In a group, which has other
+    /// resources to keep running, that is an ordinary failure.
     fn stopped_on_purpose(&mut self, resource: ResourceName, why: String) {
         if self.life.config().instance.is_none() {
             self.on(Event::Checked(resource, CheckedState::Failed(why.clone()), why));

@@ -1,4 +1,4 @@
-//! What a group actor tells the registry: its reports, in order; what the group lacks; its release.
+//! A group actor's writes to the registry: ordered status reports, missing prerequisites, and the release.
 
 use tasuki_core::{
     ids::{GroupName, ResourceName, Revision},
@@ -13,34 +13,34 @@ use tasuki_core::{
 use super::{GroupMsg, State};
 use crate::{context::Context, ports::AgentError, propose::propose, said::RegistryError};
 
-/// Letters of what is kept with a failure: the history has thousands of changes.
+/// Maximum characters of failure detail, because the history holds thousands of changes.
 const MOST_WORDS: usize = 300;
 
-/// Reports carry an order: each names the one that it replaces. One whose outcome was not clear, and that
-/// arrives after a newer one, is refused.
+/// Reports are ordered: each names the revision that it replaces, so a delayed one cannot overwrite a newer
+/// one.
 #[derive(Default)]
 pub(super) struct Reporting {
-    /// What was said last.
+    /// The last report sent.
     pub last: Option<GroupReport>,
-    /// The revision of what the registry has.
+    /// The revision of the report in the registry.
     pub replaces: Revision,
-    /// What was said last and is certainly there.
+    /// The last report known to be committed.
     pub confirmed: Option<GroupReport>,
-    /// It is not known whether `last` got through.
+    /// It is unknown whether `last` was committed.
     pub unclear: bool,
     pub under_way: bool,
     pub due: bool,
 }
 
-/// What the registry was told of what is missing here.
+/// The missing prerequisite as reported to the registry.
 #[derive(Default)]
 pub(super) struct Lacking {
-    /// `None` while that is not known.
+    /// `None` while the registry's value is unknown.
     pub said: Option<Lack>,
     pub under_way: bool,
 }
 
-/// A resource, and what it lacks.
+/// A resource and its missing prerequisite.
 pub(super) type Lack = Option<(ResourceName, String)>;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -68,7 +68,7 @@ impl State {
                 GroupState::OfflinePending => "is stopping",
                 GroupState::Offline => "is offline",
                 GroupState::Error => "has failed",
-                GroupState::Unknown => "is being looked at",
+                GroupState::Unknown => "is being probed",
             };
             self.tell(kind_of(report.state), format!("{} {text}", self.group));
         }
@@ -98,13 +98,13 @@ impl State {
         match outcome {
             Ok(revision) => {
                 reporting.unclear = false;
-                // The same once more changes nothing there.
+                // An identical report does not change the revision.
                 if reporting.confirmed != reporting.last {
                     reporting.replaces = revision;
                     reporting.confirmed.clone_from(&reporting.last);
                 }
             }
-            // An earlier one has got through after all, or the registry has taken a verdict back.
+            // An earlier report was committed after all, or the registry has withdrawn a verdict.
             Err(RegistryError::Refused(Refusal::MovedOn { now, .. })) => {
                 (reporting.replaces, reporting.confirmed) = (now, None);
                 (reporting.unclear, reporting.due) = (true, true);
@@ -118,7 +118,7 @@ impl State {
         self.report_if_due();
     }
 
-    /// Tells what is missing here, one word at a time and the last one in the end.
+    /// Reports the missing prerequisite. One proposal is in flight at a time, and the latest value wins.
     pub(super) fn tell_lack(&mut self) {
         let lack: Lack = self.life.lack().map(|(name, what)| (name.clone(), what.clone()));
         let is_known = self.lacking.said.as_ref() == Some(&lack);
@@ -153,7 +153,7 @@ impl State {
         }
     }
 
-    /// What failed, in the words of whatever said so, for the history: a check's `HTTP 403`, for example.
+    /// The resources' own failure messages, for the history: a check's `HTTP 403`, for example.
     pub(super) fn in_their_words<'a>(
         &self,
         resources: impl IntoIterator<Item = &'a ResourceName>,
@@ -198,11 +198,11 @@ impl State {
         }
     }
 
-    /// When what was given up on is tried again, and how to do that now.
+    /// Describes when a failed group is retried, and how to retry it now.
     fn next_try(&self, wall: WallTime) -> Option<String> {
         if self.life.failed()?.kind == FailureKind::Misconfigured {
             return Some(format!(
-                "tried on no server until its configuration changes, or `tasuki group reset {}`",
+                "not retried on any server until its configuration changes, or `tasuki group reset {}`",
                 self.group
             ));
         }
@@ -212,7 +212,8 @@ impl State {
         Some(format!("next try at {at} UTC, or now with `tasuki group reset {}`", self.group))
     }
 
-    /// R13: the entry that lets somebody else start, only after everything has stopped.
+    /// R13: commits the release, which lets another server start the group, only after everything has
+    /// stopped.
     pub(super) fn release_if_due(&mut self) {
         if self.release != Release::Due {
             return;
@@ -233,11 +234,11 @@ impl State {
     }
 }
 
-/// Stops what runs of a group though no configuration speaks of it any more.
+/// Stops the group's resources that are still running but no longer configured.
 async fn clean_up(context: &Context, group: &GroupName) -> Result<(), AgentError> {
     let agent = &context.ports.agent;
     for (of, resource) in agent.running().await?.iter().filter(|(of, _)| of == group) {
-        tracing::warn!(group = %of, %resource, "stopping what no configuration speaks of");
+        tracing::warn!(group = %of, %resource, "stopping a resource that is no longer configured");
         agent.clean(of, resource).await?;
     }
     Ok(())
