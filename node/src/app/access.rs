@@ -1,5 +1,5 @@
-//! Who may still call: certificates of people and programs outside, and keys of members. What the registry says of
-//! them is checked at every call, from the copy of the server that is called.
+//! Lists, renews and revokes the certificates of clients and the keys of members. Every call is checked
+//! against the called server's copy of the registry.
 
 use std::{
     collections::BTreeMap,
@@ -20,48 +20,44 @@ use tasuki_core::{
 use super::{App, AppError, Caller, Role, fences::not_acknowledged, wall_now};
 use crate::identity::key_sent;
 
-/// As many certificates are remembered that are not listed: somebody may make any number of them.
+/// Bounds the unlisted certificates that are remembered, since any number of them can be issued.
 const MOST_SEEN: usize = 500;
 
-/// Whether a certificate is good.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Standing {
-    /// It is, and the registry lists it.
+    /// Valid, and listed in the registry.
     Good,
-    /// It is, and the registry does not list it: whoever answers has seen it since its start.
+    /// Valid but not listed. The answering node has seen it since it started.
     Unlisted,
-    /// It has ended.
     Ended,
-    /// It was revoked.
     Revoked,
 }
 
-/// One certificate, or password, as faces show it.
+/// A certificate or a password, as the front ends show it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Certificate {
-    /// Who has it.
+    /// The holder.
     pub name: String,
-    /// Viewer, operator or admin; server or witness of members. Empty where that is not known.
+    /// Viewer, operator or admin; for members, server or witness. Empty if unknown.
     pub role: String,
-    /// Whether it is good.
     pub standing: Standing,
-    /// Who made it, where that is known.
+    /// The issuer, if known.
     pub by: String,
-    /// When.
     pub since: Option<WallTime>,
-    /// When it ends by itself. A member gets the next one before.
+    /// The expiry time. Members renew before it.
     pub until: Option<WallTime>,
-    /// Since when it is good no more, because somebody said so.
+    /// The time of revocation.
     pub revoked: Option<WallTime>,
-    /// The digest of its key; `None` of a member that has not shown it.
+    /// The digest of its key; `None` for a member that has not reported it.
     pub fingerprint: Option<Fingerprint>,
-    /// It is none, but a password for the web manager.
+    /// The entry is a web manager password, not a certificate.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub password: bool,
 }
 
-/// People whose certificates are not listed, as they have called since the start: name and role by key.
+/// The name and role, by key, of clients that have called with an unlisted certificate since the node
+/// started.
 #[derive(Default)]
 pub struct Unlisted(Mutex<BTreeMap<Fingerprint, (String, Holds)>>);
 
@@ -79,7 +75,7 @@ impl Unlisted {
 }
 
 impl App {
-    /// Somebody has called with a certificate that is good.
+    /// Records a call with a valid certificate.
     pub(crate) fn has_called(&self, key: Fingerprint, name: &str, role: Holds) {
         if !self.applied().lists(&key) {
             self.unlisted.note(key, name, role);
@@ -95,7 +91,7 @@ impl App {
         Ok(listed(&*self.read().await?, self.unlisted.seen(), wall_now()))
     }
 
-    /// Lists a certificate that was made on this server.
+    /// Registers a certificate that was issued on this server.
     ///
     /// # Errors
     /// Not allowed, refused, no quorum.
@@ -108,15 +104,15 @@ impl App {
         until: WallTime,
     ) -> Result<Accepted, AppError> {
         by.must_be(Role::Admin)?;
-        let role = Holds::parse(&role).ok_or_else(|| AppError::Invalid(format!("`{role}` is no role")))?;
+        let role = Holds::parse(&role).ok_or_else(|| AppError::Invalid(format!("`{role}` is not a role")))?;
         self.propose(by, Command::IssueCertificate { key: checked(fingerprint)?, name, role, until }).await
     }
 
-    /// Makes certificates of people good for nothing: the one with this key, all that somebody has, or all that are
-    /// not listed. The local socket needs none, so there is always a way back.
+    /// Revokes client certificates: one by key, all of one holder, or all unlisted ones. The local socket
+    /// needs no certificate, so this cannot lock every operator out.
     ///
     /// # Errors
-    /// Not acknowledged, not allowed, a member's key, nobody of that name, no quorum.
+    /// Not confirmed, not allowed, a member's key, an unknown name, no quorum.
     pub async fn access_revoke(
         &self,
         by: &Caller,
@@ -131,7 +127,7 @@ impl App {
             (None, Some(name), false) => Which::Of(name),
             (None, None, true) => Which::Unlisted,
             _ => {
-                let what = "name one thing: a person, a fingerprint, or what is not listed";
+                let what = "specify exactly one of: a name, a fingerprint, or the unlisted certificates";
                 return Err(AppError::Invalid(what.to_owned()));
             }
         };
@@ -153,18 +149,17 @@ impl App {
     }
 }
 
-/// A certificate in place of one that ends.
+/// A renewed client certificate.
 pub struct Renewed {
-    /// It, PEM, with the authority's behind it.
+    /// PEM, followed by the certificate authority's certificate.
     pub certificate: String,
-    /// The authorities by which servers are recognised, PEM.
+    /// The certificate authorities that authenticate servers, PEM.
     pub authorities: String,
-    /// When it ends.
     pub until: WallTime,
 }
 
 impl App {
-    /// A new certificate for the same key, good for as long as the one before was.
+    /// Issues a new certificate for the same key, with the same validity period as the previous one.
     ///
     /// # Errors
     /// When the caller has no listed certificate with this key.
@@ -176,7 +171,7 @@ impl App {
         let mine = issued.filter(|issued| issued.name == by.name && state.admits(&issued.name, &key));
         let Some(Issued { name, role, since, until, .. }) = mine.cloned() else {
             return Err(AppError::Invalid(format!(
-                "{} has no listed certificate with this key; `tasuki cluster certificate NAME` on a server makes one",
+                "{} has no listed certificate with this key; `tasuki cluster certificate NAME` on a server issues one",
                 by.name
             )));
         };
@@ -189,20 +184,20 @@ impl App {
     }
 }
 
-/// A fingerprint as people write it: with colons, in capital letters.
+/// Normalises a fingerprint, which may have colons and upper-case digits.
 fn checked(fingerprint: Fingerprint) -> Result<Fingerprint, AppError> {
     let digits: String = fingerprint.as_str().chars().filter(|one| *one != ':').collect();
     if digits.len() == 64 && digits.bytes().all(|one| one.is_ascii_hexdigit()) {
         return Ok(Fingerprint::new(digits.to_lowercase()));
     }
-    Err(AppError::Invalid(format!("{fingerprint:?} is no fingerprint: that has 64 hexadecimal digits")))
+    Err(AppError::Invalid(format!("{fingerprint:?} is not a fingerprint: expected 64 hexadecimal digits")))
 }
 
 fn is_member(one: &Certificate) -> bool {
     matches!(one.role.as_str(), "server" | "witness")
 }
 
-/// What a revocation ends, as a sentence.
+/// Describes the effect of a revocation, for the confirmation.
 fn ends(which: &Which, all: &[Certificate]) -> String {
     let is_meant = |one: &&Certificate| match which {
         Which::One(key) => one.fingerprint.as_ref() == Some(key),
@@ -211,11 +206,11 @@ fn ends(which: &Which, all: &[Certificate]) -> String {
     };
     let good = |one: &&Certificate| matches!(one.standing, Standing::Good | Standing::Unlisted);
     let meant = all.iter().filter(is_meant).filter(good).filter(|one| !is_member(one));
-    let what = |one: &Certificate| if one.password { ", the password too" } else { "" };
+    let what = |one: &Certificate| if one.password { ", including the password" } else { "" };
     let meant: Vec<String> = meant.map(|one| format!("{} ({}{})", one.name, one.role, what(one))).collect();
     match meant.is_empty() {
-        true => format!("{which} will be good no more; none of those is known here"),
-        false => format!("{which} will be good no more: {}", meant.join(", ")),
+        true => format!("{which} will be revoked; this server knows of no match"),
+        false => format!("{which} will be revoked: {}", meant.join(", ")),
     }
 }
 

@@ -1,4 +1,4 @@
-//! What operators should know, of all servers, and whether people can be told of it.
+//! Lists and acknowledges the cluster's alerts, and tests the notification channels.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,20 +17,18 @@ use tasuki_core::{
 
 use super::{App, AppError, Caller, Role, error::Exit, events::is_about, registry::HISTORY_SHOWN};
 
-/// Which alerts are wanted: those for which all of this holds.
+/// An alert must match every field.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AlertFilter {
-    /// Not before.
     pub since: Option<WallTime>,
-    /// Not after.
     pub until: Option<WallTime>,
-    /// At least so bad.
+    /// The minimum severity.
     pub level: Option<Severity>,
-    /// About this, or on this server.
+    /// The object or the server.
     pub about: String,
-    /// With this in it.
+    /// A substring of the text, kind or code, ignoring case.
     pub text: String,
-    /// Nobody has seen them.
+    /// Only unacknowledged alerts.
     pub unseen: bool,
 }
 
@@ -50,23 +48,22 @@ impl AlertFilter {
     }
 }
 
-/// What came of a trial message.
+/// The result of a test notification.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NoticeTried {
     /// `mail`, `webhook` or `programs`.
     pub outlet: String,
-    /// It got through.
     pub works: bool,
-    /// What came back, or what went wrong.
+    /// The response, or the error.
     pub said: String,
 }
 
 impl App {
-    /// The newest alerts of all servers that pass a filter, in order of time. Without a quorum, what this server has;
-    /// what the others do not know yet is there without a number.
+    /// The newest matching alerts of all servers, in time order. Without quorum, returns this server's copy.
+    /// Alerts that are not replicated yet have no number.
     ///
     /// # Errors
-    /// Only when the caller may not.
+    /// Not allowed.
     pub fn alert_list(
         &self,
         by: &Caller,
@@ -77,7 +74,7 @@ impl App {
         let (state, filter) = (self.seen(), filter.unwrap_or_default());
         let own = self.node.own_alerts().into_iter().map(Arc::new);
         let all = state.alerts.kept.iter().cloned().chain(own);
-        // A number of its own for what has none: they happened in this order.
+        // The index keeps alerts with the same timestamp in their order.
         let wanted = all.enumerate().filter(|(_, alert)| filter.takes(alert));
         let in_order: BTreeMap<(WallTime, usize), Arc<Alert>> =
             wanted.map(|(number, alert)| ((alert.at, number), alert)).collect();
@@ -85,10 +82,10 @@ impl App {
         Ok(in_order.into_values().skip(left_out).map(|alert| Alert::clone(&alert)).collect())
     }
 
-    /// Notes for everybody that somebody has seen alerts.
+    /// Acknowledges alerts for the whole cluster.
     ///
     /// # Errors
-    /// Not allowed, no quorum, no such alert, or a member whose program does not know alerts.
+    /// Not allowed, no quorum, no such alert, or a member whose version does not support alerts.
     pub async fn alert_seen(&self, by: &Caller, ids: BTreeSet<u64>) -> Result<Accepted, AppError> {
         by.must_be(Role::Operator)?;
         let state = self.node.read().await?;
@@ -97,7 +94,7 @@ impl App {
             return Err(AppError::Coded {
                 code: "TSK-1909".to_owned(),
                 message: format!("there is no alert {unknown}"),
-                remedy: "`tasuki alert list` shows them with their numbers; the oldest are not kept for ever"
+                remedy: "`tasuki alert list` shows the alerts and their numbers; the oldest are discarded"
                     .to_owned(),
                 exit: Exit::NotFound,
             });
@@ -108,17 +105,17 @@ impl App {
         self.propose(by, Command::Alerts { command: AlertCommand::Seen { ids } }).await
     }
 
-    /// Sends a trial message by every way that is configured, from this server.
+    /// Sends a test notification from this server through every configured channel.
     ///
     /// # Errors
-    /// Not allowed, or nobody is told of alerts.
+    /// Not allowed, or no channel is configured.
     pub async fn alert_test(&self, by: &Caller) -> Result<Vec<NoticeTried>, AppError> {
         by.must_be(Role::Operator)?;
         let tried = self.node.try_notices().await;
         if tried.is_empty() {
             return Err(AppError::Coded {
                 code: "TSK-1910".to_owned(),
-                message: "nobody is told of alerts".to_owned(),
+                message: "no notification channel is configured".to_owned(),
                 remedy: "add [notify.mail], [notify.webhook] or [notify.programs] to the configuration \
                          (docs/alerts.md)"
                     .to_owned(),

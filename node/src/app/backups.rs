@@ -1,4 +1,4 @@
-//! The registry as a backup, and the way back to what was wanted then.
+//! Backs up the registry, and restores the desired state from a backup.
 
 use std::time::Duration;
 
@@ -13,26 +13,28 @@ use super::{
 };
 use crate::backups::Backup;
 
-/// How long a cluster that has just begun is given to say that all its members can do this.
+/// How long to wait for the members of a new cluster to report the feature level that a restore needs.
 const LEVEL_WITHIN: Duration = Duration::from_secs(5);
 
 impl App {
-    /// The registry as this server has applied it, as the content of a backup file, with every secret in it.
+    /// The registry as applied on this server, in the backup file format. Includes all secrets.
     ///
     /// # Errors
     /// Not allowed, or there is no registry yet.
     pub fn registry_backup(&self, by: &Caller) -> Result<Vec<u8>, AppError> {
         by.must_be(Role::Admin)?;
         let backup = Backup::of(&self.applied(), &self.node.status().server, wall_now());
-        let backup = backup.ok_or_else(|| AppError::Failed("the registry is empty still".to_owned()))?;
-        backup.written().map_err(|error| AppError::Failed(format!("the registry as JSON: {error}")))
+        let backup = backup.ok_or_else(|| AppError::Failed("the registry is still empty".to_owned()))?;
+        backup
+            .written()
+            .map_err(|error| AppError::Failed(format!("cannot serialise the registry as JSON: {error}")))
     }
 
-    /// Shows the way back to what was wanted once, and takes it when that is `confirmed`: the configuration `text`,
-    /// which every server checks first, and which groups are online. Facts stay (R35).
+    /// Shows the effect of a restore, and applies it if `confirmed`. Restores the configuration `text`, which
+    /// every server validates first, and which groups are online. Runtime state is unchanged (R35).
     ///
     /// # Errors
-    /// Not allowed, no quorum, mistakes, or what the registry or a server refuses now.
+    /// Not allowed, no quorum, an invalid configuration, or a refusal by the registry or a server.
     pub async fn registry_restore(
         &self,
         by: &Caller,
@@ -42,14 +44,15 @@ impl App {
         confirmed: bool,
     ) -> Result<Rollback, AppError> {
         by.must_be(Role::Admin)?;
-        let wishes =
-            wishes.ok_or_else(|| AppError::Invalid("no `wishes` say which groups are online".to_owned()))?;
+        let wishes = wishes.ok_or_else(|| {
+            AppError::Invalid("`wishes` is missing: it specifies which groups are online".to_owned())
+        })?;
         let (config, warnings) = parse(text, file)?;
         let mut state = self.node.read().await?;
         if state.is_soon_at(Level::ACCESS) {
             let mut states = self.node.watch();
             let risen = states.wait_for(|state| state.level() >= Level::ACCESS);
-            // Whoever is still silent when the time is up is named by the refusal.
+            // After a timeout, the refusal names the members that have not reported.
             let _ = tokio::time::timeout(LEVEL_WITHIN, risen).await;
             state = self.node.read().await?;
         }

@@ -1,5 +1,5 @@
-//! What a node needs to know before its registry has told it anything: written by `cluster init`
-//! and `cluster join`, read at a node's first start.
+//! The settings that a node needs before it has a registry. `cluster init` and `cluster join` write them, and
+//! the node reads them at its first start.
 
 use std::{
     fs, io,
@@ -19,17 +19,15 @@ use tasuki_core::{
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum Bootstrap {
-    /// It makes the registry, with this as its first content.
+    /// Creates the registry with this initial content.
     Found {
-        /// The first configuration.
         config: ClusterConfig,
-        /// The file that says so, as its operator wrote it.
+        /// The configuration file as the operator wrote it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         text: Option<String>,
     },
-    /// It joins a registry that exists.
+    /// Joins an existing registry.
     Join {
-        /// The Raft id that it was given.
         raft_id: RaftId,
         /// The configuration at that time.
         config: ClusterConfig,
@@ -38,12 +36,10 @@ pub enum Bootstrap {
     },
 }
 
-/// A member, and where its node answers.
+/// A member and its endpoints.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
-    /// Which server.
     pub server: ServerName,
-    /// Its Raft id.
     pub raft_id: RaftId,
     /// Its addresses, best first.
     pub addresses: Vec<IpAddr>,
@@ -52,7 +48,7 @@ pub struct Member {
 }
 
 impl Bootstrap {
-    /// Where it is kept.
+    /// The file's path in the data directory.
     #[must_use]
     pub fn path(data: &Path) -> PathBuf {
         data.join("bootstrap.json")
@@ -66,7 +62,7 @@ impl Bootstrap {
         }
     }
 
-    /// The operator's file, where it founds the cluster.
+    /// The operator's configuration file, on the founder only.
     #[must_use]
     pub fn text(&self) -> Option<&str> {
         match self {
@@ -75,10 +71,10 @@ impl Bootstrap {
         }
     }
 
-    /// Reads it; `None` when there is none.
+    /// Returns `None` if the file does not exist.
     ///
     /// # Errors
-    /// When the file cannot be read or understood.
+    /// When the file cannot be read or parsed.
     pub fn load(data: &Path) -> io::Result<Option<Self>> {
         match fs::read(Self::path(data)) {
             Ok(bytes) => {
@@ -90,14 +86,14 @@ impl Bootstrap {
         }
     }
 
-    /// Writes it so that a crash leaves either nothing or the whole.
+    /// Writes the file atomically.
     ///
     /// # Errors
-    /// When the folder cannot be written.
+    /// When the directory cannot be written.
     pub fn save(&self, data: &Path) -> io::Result<()> {
         let path = Self::path(data);
         let temporary = path.with_extension("json.new");
-        // It has passwords of fencing devices and of programs. One left by a crash may be for others to read.
+        // The file contains passwords, and one left by a crash may have looser permissions.
         match fs::remove_file(&temporary) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => {}
@@ -132,7 +128,7 @@ mod tests {
         let mut written: Value = serde_json::from_slice(&fs::read(&place).unwrap()).unwrap();
         assert_eq!((&written["format"], &written["kind"]), (&json!(1), &json!("found")));
         assert_eq!(Bootstrap::load(folder.path()).unwrap().as_ref(), Some(&made));
-        // As this was read before there was a mark.
+        // Versions that predate the format marker must still parse it.
         assert_eq!(serde_json::from_value::<Bootstrap>(written.clone()).unwrap(), made);
         written.as_object_mut().unwrap().remove("format");
         fs::write(&place, written.to_string()).unwrap();

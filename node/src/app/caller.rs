@@ -1,13 +1,13 @@
-//! Who asks, and what they may.
+//! The identity and role of a caller, for role-based access control (RBAC).
 
 use tasuki_core::ids::ServerName;
 
 use super::AppError;
 
-/// What a caller may do; each role may do what those before it may.
+/// Each role includes the permissions of those before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Role {
-    /// Nothing but join.
+    /// Unauthenticated: may only join.
     Nobody,
     /// Read.
     Viewer,
@@ -18,7 +18,6 @@ pub enum Role {
 }
 
 impl Role {
-    /// The role as a word.
     #[must_use]
     pub fn word(self) -> &'static str {
         match self {
@@ -30,42 +29,39 @@ impl Role {
     }
 }
 
-/// Who asks, as the edge has authenticated them.
+/// A caller, as authenticated by the edge.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Caller {
     /// The name that the audit trail shows.
     pub name: String,
-    /// What they may do.
     pub role: Role,
 }
 
-/// What the name of a server begins with; nobody else's has a space in it.
+/// The prefix of a server's caller name. No other name contains a space.
 const SERVER: &str = "server ";
 
 impl Caller {
-    /// A server of the cluster. Servers ask each other what an operator may read; what they change, they change
-    /// through the registry.
+    /// A member server. Servers are viewers to each other: they make changes through the registry.
     #[must_use]
     pub fn server(name: &ServerName) -> Self {
         Self { name: format!("{SERVER}{name}"), role: Role::Viewer }
     }
 
-    /// Whether it is one.
     #[must_use]
     pub fn is_server(&self) -> bool {
         self.as_server().is_some()
     }
 
-    /// Which one it is, if it is one.
+    /// The server's name, if the caller is a server.
     #[must_use]
     pub fn as_server(&self) -> Option<ServerName> {
         self.name.strip_prefix(SERVER).map(ServerName::new)
     }
 
-    /// Lets the caller pass who has at least this role.
+    /// Requires at least this role.
     ///
     /// # Errors
-    /// `TSK-1630` for everybody else, `TSK-1631` for those who did not say who they are.
+    /// `TSK-1630` for an insufficient role, `TSK-1631` for an unauthenticated caller.
     pub fn must_be(&self, least: Role) -> Result<(), AppError> {
         if self.role >= least {
             return Ok(());

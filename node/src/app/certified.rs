@@ -1,4 +1,4 @@
-//! The next certificate of a member: it asks for it in time, and the registry learns by which key it is known.
+//! Renews a member's certificate before it expires, and records the member's key in the registry.
 
 use tasuki_core::{
     registry::{Author, Command, certified::Due, keys::KeysCommand},
@@ -8,15 +8,15 @@ use tasuki_core::{
 use super::{App, AppError, Caller, joins::addresses_of, keys::member, wall_now};
 use crate::identity::{end_of, key_sent};
 
-/// What a member gets that asks for its next certificate.
+/// The reply to a member's renewal request.
 pub struct Certificates {
-    /// One of each authority that is trusted, PEM; none while it is not time.
+    /// One from each trusted certificate authority, PEM. Empty if renewal is not due.
     pub certificates: Vec<String>,
 }
 
 impl App {
-    /// The next certificates of the member that asks, whose present one ends then. None while it is not time, by this
-    /// server's clock as well as by its own.
+    /// Issues the next certificates of the calling member, whose current one expires at `until`. Issues none
+    /// unless renewal is due by this server's clock too.
     ///
     /// # Errors
     /// Not a member, not its key, no quorum.

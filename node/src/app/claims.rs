@@ -1,4 +1,4 @@
-//! Named locks and crews, for programs.
+//! Distributed locks and crews (process groups) for client programs.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -20,58 +20,53 @@ use super::{App, AppError, Caller, Role, error::Exit};
 /// A program that holds a lock, waits for one, or is in a crew.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Program {
-    /// Names its claim.
     pub claim: String,
     /// The server that it is connected to.
     pub server: ServerName,
-    /// Who runs it.
     pub by: Author,
-    /// What it says of itself.
+    /// The program's own description.
     pub says: String,
-    /// Since when it waits or takes part.
+    /// When it began to wait or joined.
     pub since: WallTime,
-    /// The fencing token of who holds a lock.
+    /// The fencing token, if it holds a lock.
     pub token: Option<Epoch>,
 }
 
 /// A lock or a crew, with its programs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Shared {
-    /// Its name.
     pub name: String,
-    /// Of a lock the holder, and then who waits; of a crew its members.
+    /// For a lock, the holder and then the waiters; for a crew, its members.
     pub programs: Vec<Program>,
 }
 
-/// How a program stands that wants a lock.
+/// The state of one lock request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LockState {
-    /// Names its claim.
     pub claim: String,
     /// The fencing token, once it holds the lock.
     pub token: Option<Epoch>,
-    /// It holds the lock for so long from now on, in milliseconds.
+    /// The remaining validity of the lock, in milliseconds.
     pub for_ms: u64,
-    /// Who holds the lock, who waits before this one, and this one.
+    /// The holder, the waiters ahead of this program, and this program.
     pub programs: Vec<Program>,
 }
 
 /// A crew, as a member sees it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CrewState {
-    /// Names its claim.
     pub claim: String,
-    /// It is a member for so long from now on, in milliseconds.
+    /// The remaining validity of the membership, in milliseconds.
     pub for_ms: u64,
-    /// All members.
     pub programs: Vec<Program>,
 }
 
 impl App {
-    /// Takes a lock, or waits for it, and says how that stands. `near`: the program is on this server.
+    /// Acquires a lock or waits for it, and streams the request's state. `near`: the program is on this
+    /// server.
     ///
     /// # Errors
-    /// Not allowed, or nothing that can be asked for. In the stream: no quorum, not free in time, or lost.
+    /// Not allowed, or an invalid name or description. In the stream: no quorum, timed out, or lost.
     pub fn lock_take(
         &self,
         by: &Caller,
@@ -88,10 +83,10 @@ impl App {
         }))
     }
 
-    /// Joins a crew, and says who is in it. `near`: the program is on this server.
+    /// Joins a crew and streams its membership. `near`: the program is on this server.
     ///
     /// # Errors
-    /// Not allowed, or nothing that can be asked for. In the stream: no quorum, or lost.
+    /// Not allowed, or an invalid name or description. In the stream: no quorum, or lost.
     pub fn crew_join(
         &self,
         by: &Caller,
@@ -105,7 +100,7 @@ impl App {
         }))
     }
 
-    /// What one is told that wants a place, from the first word to its loss.
+    /// Streams the updates of a claim until it is lost.
     fn claimed(
         &self,
         by: &Caller,
@@ -132,7 +127,7 @@ impl App {
                 match claimed.word {
                     Word::Lost => Err(lost(&place)),
                     Word::Waits(_) if is_late => {
-                        // Where it cannot be given back now it is later: nobody has it any more.
+                        // If this fails, the claim is released later, because nothing owns it any more.
                         let _either_way = node.give_back(author, stay.id()).await;
                         Err(not_free(&place, &claimed.all))
                     }
@@ -143,7 +138,7 @@ impl App {
         }))
     }
 
-    /// For how many milliseconds from now on a lock is held.
+    /// Returns the remaining validity of a lock, in milliseconds.
     ///
     /// # Errors
     /// Not allowed, or it is not held.
@@ -170,7 +165,7 @@ impl App {
         })
     }
 
-    /// Gives a lock back, or a place in its queue.
+    /// Releases a lock, or leaves its queue.
     ///
     /// # Errors
     /// Not allowed, no quorum, or it was lost before.
@@ -195,7 +190,7 @@ impl App {
     fn own_claim(&self, by: &Caller, claim: &str) -> Result<(Author, ClaimId), AppError> {
         by.must_be(Role::Operator)?;
         let id = u64::from_str_radix(claim, 16).map(ClaimId);
-        let id = id.map_err(|_| AppError::Invalid(format!("{claim:?} is no claim of a lock or a crew")))?;
+        let id = id.map_err(|_| AppError::Invalid(format!("{claim:?} is not a lock or crew claim")))?;
         let author = Author::Operator(by.name.clone());
         let of_another = |(_, one): (Place, &Claim)| one.id == id && one.by != author;
         if self.applied().claims.all().any(of_another) {
@@ -204,7 +199,7 @@ impl App {
         Ok((author, id))
     }
 
-    /// Every lock that somebody holds.
+    /// Every lock that is held.
     ///
     /// # Errors
     /// Not allowed, or no quorum.
@@ -223,7 +218,7 @@ impl App {
     }
 }
 
-/// The next word, or the last one again when the time is over.
+/// The next update, or the current state on timeout.
 async fn in_time(stay: &mut Stay, until: Instant) -> Claimed {
     match timeout_at(until, stay.next()).await {
         Ok(claimed) => claimed,
@@ -270,7 +265,7 @@ fn not_free(place: &Place, all: &[Claim]) -> AppError {
     AppError::Coded {
         code: "TSK-1853".to_owned(),
         message,
-        remedy: "wait for it, or for longer; `tasuki lock list` shows who holds it".to_owned(),
+        remedy: "wait for the lock, or wait longer; `tasuki lock list` shows the holder".to_owned(),
         exit: Exit::Refused,
     }
 }
@@ -278,8 +273,8 @@ fn not_free(place: &Place, all: &[Claim]) -> AppError {
 fn lost(place: &Place) -> AppError {
     AppError::Coded {
         code: "TSK-1854".to_owned(),
-        message: format!("{place} is lost: this server has no lease any more, or was judged gone"),
-        remedy: "`tasuki cluster status` shows which servers are up; ask again when this one is".to_owned(),
+        message: format!("{place} is lost: this server's lease expired, or the server was declared dead"),
+        remedy: "`tasuki cluster status` shows which servers are up; retry when this server is up".to_owned(),
         exit: Exit::Unreachable,
     }
 }

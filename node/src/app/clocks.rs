@@ -1,5 +1,5 @@
-//! How far the servers' clocks are apart, and what keeps each of them right. Nothing here depends on them: leases go by
-//! clocks that nobody sets. But who reads two servers' logs side by side has to know.
+//! Measures the clock skew between servers, and reports each server's time service. Leases use monotonic
+//! clocks and do not depend on this; it matters for comparing logs.
 
 pub mod following;
 
@@ -14,22 +14,21 @@ use super::{App, AppError, Caller, Role, joins::addresses_of};
 /// One server's clock.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServerClock {
-    /// Which server.
     pub server: ServerName,
     /// The others are compared with this one.
     pub reference: bool,
-    /// How far it is ahead of the reference, microseconds; 0 when that is not known.
+    /// The offset from the reference, in microseconds; 0 if unknown.
     pub ahead_us: i64,
-    /// How far that may be wrong.
+    /// The error bound of the offset.
     pub error_us: u64,
-    /// What keeps it right; empty when nothing does.
+    /// The time service; empty if there is none.
     pub kept_by: String,
-    /// Why it is not known; empty when it is.
+    /// Why the offset is unknown; empty if it is known.
     pub problem: String,
-    /// The server to whose clock it is led; empty when it is not.
+    /// The server towards whose clock this one is slewed; empty if none.
     #[serde(default)]
     pub follows: String,
-    /// For how many seconds it is still on its way there.
+    /// Seconds until the slew completes.
     #[serde(default)]
     pub right_in_s: u64,
 }
@@ -39,31 +38,31 @@ pub struct ServerClock {
 pub struct ClockHere {
     /// Microseconds since 1970.
     pub now_us: u64,
-    /// What keeps it right; empty when nothing does.
+    /// The time service; empty if there is none.
     pub kept_by: String,
-    /// The server to whose clock it is led; empty when it is not.
+    /// The server towards whose clock this one is slewed; empty if none.
     pub follows: String,
-    /// For how many seconds it is still on its way there.
+    /// Seconds until the slew completes.
     pub right_in_s: u64,
 }
 
-/// A clock, as another server sees it.
+/// A clock, as measured by another server.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Seen {
-    /// How far it is ahead of that server's.
+    /// The offset from the measuring server's clock.
     pub ahead_us: i64,
-    /// How far that may be wrong: half of the way there and back.
+    /// The error bound: half the round-trip time.
     pub error_us: u64,
-    /// What keeps it right; empty when nothing does.
+    /// The time service; empty if there is none.
     pub kept_by: String,
-    /// The server to whose clock it is led; empty when it is not.
+    /// The server towards whose clock this one is slewed; empty if none.
     pub follows: String,
-    /// For how many seconds it is still on its way there.
+    /// Seconds until the slew completes.
     pub right_in_s: u64,
 }
 
 impl Seen {
-    /// From an answer, and when it was asked for and came. The shorter that took, the better it is known.
+    /// Estimates the offset from a reply and the times of request and reply.
     #[must_use]
     pub fn of(there: ClockHere, asked: u64, came: u64) -> Self {
         let way = came.saturating_sub(asked);
@@ -81,7 +80,7 @@ pub fn now_us() -> u64 {
     u64::try_from(since.as_micros()).unwrap_or(u64::MAX)
 }
 
-/// Compares all with the first that is known.
+/// Uses the first clock that was measured as the reference.
 fn compared(seen: Vec<(ServerName, Result<Seen, String>)>) -> Vec<ServerClock> {
     let first = seen.iter().find_map(|(name, clock)| Some((name.clone(), clock.as_ref().ok()?.clone())));
     let (reference, base) = first.unzip();
@@ -108,16 +107,16 @@ fn compared(seen: Vec<(ServerName, Result<Seen, String>)>) -> Vec<ServerClock> {
 }
 
 impl App {
-    /// How far each server's clock is from that of the first server that answers.
+    /// Each server's clock offset from the first server that answers.
     ///
     /// # Errors
-    /// Only when the caller may not.
+    /// Not allowed.
     pub async fn cluster_clocks(&self, by: &Caller) -> Result<Vec<ServerClock>, AppError> {
         by.must_be(Role::Viewer)?;
         Ok(compared(self.seen_clocks().await))
     }
 
-    /// All servers' clocks, in the order of their numbers, as this server sees them.
+    /// Measures every server's clock, in order of server number.
     async fn seen_clocks(&self) -> Vec<(ServerName, Result<Seen, String>)> {
         let (state, me) = (self.applied(), self.node.status().server);
         let port = state.settings.as_ref().map_or(0, |settings| settings.value.port);
@@ -140,14 +139,14 @@ impl App {
     /// This server's clock.
     ///
     /// # Errors
-    /// Only when the caller may not.
+    /// Not allowed.
     pub fn clock_here(&self, by: &Caller) -> Result<ClockHere, AppError> {
         by.must_be(Role::Viewer)?;
         Ok(self.own_clock())
     }
 
     fn own_clock(&self) -> ClockHere {
-        // What takes time comes first.
+        // Do the slow part before reading the clock.
         let mut kept_by = self.keeper_beside_us().unwrap_or_default();
         let (mut follows, mut right_in_s) = (String::new(), 0);
         if let Some(standing) = self.clock.as_ref().map(|stands| stands.borrow().clone())
@@ -164,7 +163,7 @@ impl App {
         ClockHere { now_us: now_us(), kept_by, follows, right_in_s }
     }
 
-    /// What keeps this server's clock right, and is not this program.
+    /// The time service on this server, other than Tasuki.
     fn keeper_beside_us(&self) -> Option<String> {
         self.machine.as_ref().and_then(|machine| machine.clock_keeper())
     }

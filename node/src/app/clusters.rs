@@ -1,4 +1,4 @@
-//! The cluster as a whole.
+//! Cluster-wide operations: status, maintenance mode, shutdown and join tokens.
 
 use std::{
     net::{IpAddr, SocketAddr},
@@ -22,32 +22,29 @@ use super::{
     wall_now,
 };
 
-/// How long a token is good for when nobody says otherwise.
+/// The default validity of a join token.
 pub const TOKEN_VALID: Duration = Duration::from_secs(3600);
-/// No token is good for longer: a forgotten one is a door left open.
+/// Limits the risk from a forgotten token.
 pub const TOKEN_VALID_AT_MOST: Duration = Duration::from_secs(7 * 24 * 3600);
-/// How long a picture waits for a quorum before it shows what this server has.
+/// How long a status request waits for quorum before it falls back to this server's copy.
 const CONFIRM_WITHIN: Duration = Duration::from_secs(2);
 
-/// A token that was issued.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IssuedToken {
     /// The whole token; shown once.
     pub text: String,
-    /// When it expires.
     pub expires: WallTime,
     /// `ADDRESS:PORT` of this server, to join through.
     pub join_at: Vec<String>,
-    /// It is for a witness, which joins in its own way.
+    /// The token is for a witness, which joins with a different command.
     pub witness: bool,
 }
 
 impl App {
-    /// How the cluster is. Without a quorum it shows what this server has, and says so: half an
-    /// answer is better than none when something is wrong.
+    /// The cluster's status. Without quorum, returns this server's copy and marks it as unconfirmed.
     ///
     /// # Errors
-    /// Only when the caller may not.
+    /// Not allowed.
     pub async fn cluster_status(&self, by: &Caller) -> Result<ClusterStatus, AppError> {
         by.must_be(Role::Viewer)?;
         let read = tokio::time::timeout(CONFIRM_WITHIN, self.node.read()).await;
@@ -59,7 +56,7 @@ impl App {
         Ok(status::cluster_after(&state, &self.node.view(), &self.node.status(), last))
     }
 
-    /// Groups run on, unwatched.
+    /// Enters maintenance mode: groups keep running, unmanaged.
     ///
     /// # Errors
     /// Not allowed, refused, no quorum.
@@ -68,7 +65,7 @@ impl App {
         self.propose(by, Command::SetMode { mode: ClusterMode::Suspended }).await
     }
 
-    /// Groups are watched again.
+    /// Leaves maintenance mode.
     ///
     /// # Errors
     /// Not allowed, refused, no quorum.
@@ -77,8 +74,7 @@ impl App {
         self.propose(by, Command::SetMode { mode: ClusterMode::Running }).await
     }
 
-    /// Stops every group and every node. `acknowledged` must be said by the operator, not by the
-    /// face.
+    /// Stops every group and every node. `acknowledged` must come from the operator, not from the front end.
     ///
     /// # Errors
     /// Not acknowledged, not allowed, refused, no quorum.
@@ -95,10 +91,10 @@ impl App {
         self.propose(by, Command::SetMode { mode: ClusterMode::Stopping(after) }).await
     }
 
-    /// Makes a one-time token with which one server may join.
+    /// Issues a one-time join token.
     ///
     /// # Errors
-    /// Not allowed, an impossible span, no such server, one that is up, no quorum.
+    /// Not allowed, too long a validity, no such server, the server is up, no quorum.
     pub async fn cluster_token(
         &self,
         by: &Caller,
@@ -109,7 +105,7 @@ impl App {
         let valid = valid.unwrap_or(TOKEN_VALID);
         if valid > TOKEN_VALID_AT_MOST {
             return Err(AppError::Invalid(format!(
-                "a token is good for seven days at most; {} s were asked for",
+                "a token is valid for seven days at most; {} s were requested",
                 valid.as_secs()
             )));
         }
@@ -133,7 +129,8 @@ impl App {
             .map(|settings| (settings.value.port, settings.value.networks.values().collect::<Vec<_>>()))
             .unwrap_or_default();
         let mut join_at = super::joins::addresses_of(&state, &here);
-        // First those on a network where whoever joins is too: a witness reaches no cable between servers.
+        // Addresses on the joining server's networks come first: a witness cannot reach the servers'
+        // interconnect.
         let theirs = |address: &IpAddr| {
             let mut all = entry.iter().flat_map(|entry| entry.config.value.addresses.values());
             all.any(|one| networks.iter().any(|network| network.contains(*one) && network.contains(*address)))
@@ -147,7 +144,7 @@ impl App {
     /// The live supervision tree of this node as indented text.
     ///
     /// # Errors
-    /// Only when the caller may not.
+    /// Not allowed.
     pub async fn cluster_tree(&self, by: &Caller) -> Result<String, AppError> {
         by.must_be(Role::Viewer)?;
         Ok(self.node.tree().await)

@@ -1,4 +1,5 @@
-//! The cluster configuration: checked everywhere before it changes anything.
+//! Checks, shows and pushes the cluster configuration. Every reachable server validates it before it is
+//! applied.
 
 pub(super) mod text;
 
@@ -24,17 +25,18 @@ use super::{
     secrets, wall_now,
 };
 
-/// How long a server is given to apply a configuration before it is shown as behind, and to say what it reads.
+/// How long a server has to apply a configuration before it is shown as behind, and to report its feature
+/// level.
 const APPLY_WITHIN: Duration = Duration::from_secs(5);
-/// How long a push waits until the operator's text can be kept with it.
+/// How long a push waits for the feature level that stores the operator's text.
 const TEXT_WITHIN: Duration = Duration::from_secs(1);
-/// So much is said of what is wrong elsewhere: errors travel in headers.
+/// Bounds the text of remote problems, because errors are sent in gRPC headers.
 const MOST_BYTES: usize = 2000;
 
-/// The configuration in force, as callers may see it.
+/// The current configuration, redacted for the caller's role.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Shown {
-    /// As a file.
+    /// As TOML.
     pub text: String,
     /// The revision that was read.
     pub revision: Revision,
@@ -45,25 +47,22 @@ pub struct Shown {
 /// What a push did, or would do.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Push {
-    /// The revision that it made; `None` after a dry run.
+    /// The new revision; `None` after a dry run.
     pub revision: Option<Revision>,
     /// Each server's answer, by number.
     pub servers: Vec<ServerPush>,
     /// Warnings about the configuration itself.
     pub warnings: Vec<Problem>,
-    /// What becomes of what runs.
+    /// The effect on running resources.
     #[serde(default)]
     pub consequences: Vec<Consequence>,
 }
 
-/// What one server said to a new configuration.
+/// One server's result of a push.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServerPush {
-    /// Which server.
     pub server: ServerName,
-    /// Its answer.
     pub result: PushResult,
-    /// In words.
     pub detail: String,
 }
 
@@ -71,25 +70,25 @@ pub struct ServerPush {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum PushResult {
-    /// It has applied it.
+    /// Applied on the server.
     Applied,
-    /// It has checked it (dry run).
+    /// Validated (dry run).
     Checked,
-    /// It could not be asked; it applies it when it is back.
+    /// The server applies it when it returns.
     Unreachable,
-    /// It has not joined yet.
+    /// The server has not joined yet.
     NotJoined,
-    /// It cannot work with it.
+    /// Validation failed on the server.
     Refused,
-    /// It answers but has not applied it yet.
+    /// The server responds but has not applied it yet.
     Behind,
 }
 
 impl App {
-    /// Finds the mistakes in a configuration, its relation to the present one included.
+    /// Validates a configuration, also against the current one.
     ///
     /// # Errors
-    /// Only when the caller may not: mistakes are the answer.
+    /// Not allowed. Validation errors are part of the result.
     pub fn config_check(&self, by: &Caller, text: &str, file: &str) -> Result<Vec<Problem>, AppError> {
         by.must_be(Role::Viewer)?;
         Ok(match parse(text, file) {
@@ -104,12 +103,11 @@ impl App {
         })
     }
 
-    /// Checks a configuration here and on every server that can be asked, and makes it the
-    /// cluster's. If one server says that it cannot work with it, nothing changes anywhere; a
-    /// server that cannot be asked does not hold the others up.
+    /// Validates a configuration on every reachable server, then applies it. If it fails on any server,
+    /// nothing changes. An unreachable server does not block the push.
     ///
     /// # Errors
-    /// Not allowed, mistakes, a server's refusal, no quorum.
+    /// Not allowed, an invalid configuration, a server's refusal, no quorum.
     pub async fn config_push(
         &self,
         by: &Caller,
@@ -125,8 +123,8 @@ impl App {
         self.adopt_from(by, &state, config, warnings, dry_run, read, text::Wanted::File(text)).await
     }
 
-    /// Has every server check a configuration, then proposes it. `read` is what it was computed
-    /// from (R12): [`Key::Configuration`] for an edit of the present one.
+    /// Validates a configuration on every server, then proposes it. `read` holds the revisions that it was
+    /// computed from (R12): [`Key::Configuration`] for an edit of the current one.
     pub(super) async fn adopt(
         &self,
         by: &Caller,
@@ -139,7 +137,7 @@ impl App {
         self.adopt_from(by, state, config, warnings, dry_run, read, text::Wanted::Edit).await
     }
 
-    /// As [`App::adopt`], for one that may also come from elsewhere.
+    /// Like [`App::adopt`], for any source of the configuration.
     #[expect(clippy::too_many_arguments, reason = "a configuration, and all that is known of it")]
     pub(super) async fn adopt_from(
         &self,
@@ -162,7 +160,7 @@ impl App {
         } else {
             for (wish, within) in wishes {
                 let mut states = self.node.watch();
-                // Whoever is still silent when the time is up is named by the refusal.
+                // After a timeout, the refusal names the members that have not reported.
                 let _ = tokio::time::timeout(within, states.wait_for(|state| state.level() >= wish)).await;
             }
             newer = self.node.read().await?;
@@ -180,8 +178,8 @@ impl App {
             return Ok(Push { revision: None, servers: checked, warnings, consequences });
         }
         let accepted = self.propose_on(by, command, read).await?;
-        // Where they were before: a server that moves opens its new place first, and closes the old
-        // one only at its next start.
+        // Use the old endpoints: a server whose endpoint changes opens the new one at once, and closes the
+        // old one only at its next start.
         let servers = self.ask_all(state, &config, "", accepted.revision).await;
         Ok(Push { revision: Some(accepted.revision), servers, warnings, consequences })
     }
@@ -196,13 +194,14 @@ impl App {
         let config = state
             .config()
             .ok_or_else(|| AppError::Failed("the registry has no configuration yet".to_owned()))?;
-        let config_json = serde_json::to_string(&secrets::shown_to(by, &config))
-            .map_err(|error| AppError::Failed(format!("the configuration as JSON: {error}")))?;
+        let config_json = serde_json::to_string(&secrets::shown_to(by, &config)).map_err(|error| {
+            AppError::Failed(format!("cannot serialise the configuration as JSON: {error}"))
+        })?;
         Ok(Shown { text: text::shown(&state, by, &config), revision: state.revision, config_json })
     }
 
-    /// What only this server can know about a configuration; waits until `wait_for` is applied
-    /// here, or a few seconds.
+    /// Runs the checks that only this server can run, then waits a few seconds at most for revision
+    /// `wait_for` to be applied here.
     ///
     /// # Errors
     /// Not allowed, or the text is not a configuration.
@@ -213,26 +212,26 @@ impl App {
         wait_for: Revision,
     ) -> Result<LocalCheck, AppError> {
         by.must_be(Role::Viewer)?;
-        // The answer tells of any file whether it is there. A server asks for an administrator who pushes.
+        // The result reveals whether any given file exists. A server asks on behalf of an administrator.
         if !by.is_server() && !text.is_empty() {
             by.must_be(Role::Admin)?;
         }
         let problems =
             if text.is_empty() { Vec::new() } else { self.problems_here(&parse(text, "")?.0).await };
         let mut states = self.node.watch();
-        // An answer after the time is up is an answer too: it says how far this server is.
+        // A timeout is not an error: the reply carries this server's revision.
         let _ = tokio::time::timeout(APPLY_WITHIN, states.wait_for(|s| s.revision >= wait_for)).await;
         let revision = states.borrow().revision;
         Ok(LocalCheck { revision, problems })
     }
 
-    /// What groups and resources of this server need and that is not here, or not fit for them.
+    /// The requirements of this server's groups and resources that it does not meet.
     async fn problems_here(&self, config: &ClusterConfig) -> Vec<String> {
         let here = self.node.status().server;
         let mut mine = config.clone();
         mine.groups = units(config);
         mine.groups.retain(|_, unit| unit.servers.contains(&here));
-        // Instances of one resource are all alike.
+        // Instances of a resource are identical, so check only one.
         let mut seen = BTreeSet::new();
         mine.groups.retain(|unit, _| resource_of(unit).is_none_or(|resource| seen.insert(resource)));
         mine.resources.clear();
@@ -287,8 +286,8 @@ impl App {
     }
 }
 
-/// What is new to this server in a configuration of what concerns it. What it has had so far is not looked at
-/// again: a cable that is out today is no reason to refuse other changes.
+/// The parts of a configuration that are new to this server. Existing ones are not checked again, so that a
+/// link that is down does not block unrelated changes.
 fn brought(state: &State, mine: ClusterConfig, here: &ServerName) -> Brought {
     let mut groups = mine.groups;
     for (name, unit) in &mut groups {
@@ -310,7 +309,7 @@ fn brought(state: &State, mine: ClusterConfig, here: &ServerName) -> Brought {
     Brought { groups, addresses: addresses.collect(), lines: lines.collect() }
 }
 
-/// The first of many problems, and how many more there are.
+/// The first few problems, and the number of the rest.
 fn listed(problems: &[String]) -> String {
     let mut length = 0;
     let fits = |problem: &&String| {
@@ -325,7 +324,7 @@ fn listed(problems: &[String]) -> String {
     }
 }
 
-/// Why nothing is changed: what several servers say in the same words is said once.
+/// The reasons for a refusal. Servers with the same reason are listed together.
 fn refused_by(servers: &[ServerPush]) -> Option<String> {
     let mut said: Vec<(&str, Vec<&str>)> = Vec::new();
     for push in servers.iter().filter(|push| push.result == PushResult::Refused) {
@@ -345,18 +344,20 @@ fn answer_of(
 ) -> ServerPush {
     let (result, detail) = match answer {
         None => (PushResult::NotJoined, "has not joined; it gets the configuration when it does".to_owned()),
-        Some(Err(why)) => (PushResult::Unreachable, format!("{why}; it applies it when it is back")),
+        Some(Err(why)) => {
+            (PushResult::Unreachable, format!("{why}; it applies the configuration when it returns"))
+        }
         Some(Ok(check)) if !check.problems.is_empty() => (PushResult::Refused, listed(&check.problems)),
-        Some(Ok(_)) if wait_for == Revision(0) => (PushResult::Checked, "can work with it".to_owned()),
+        Some(Ok(_)) if wait_for == Revision(0) => (PushResult::Checked, "validation passed".to_owned()),
         Some(Ok(check)) if check.revision >= wait_for => {
             (PushResult::Applied, format!("applied, revision {}", check.revision))
         }
-        Some(Ok(check)) => (PushResult::Behind, format!("is at revision {} still", check.revision)),
+        Some(Ok(check)) => (PushResult::Behind, format!("is still at revision {}", check.revision)),
     };
     ServerPush { server: server.clone(), result, detail }
 }
 
-/// Whether the registry would take it: the very function that will decide, on a copy.
+/// Dry run: applies the command to a copy of the registry.
 fn would_accept(state: &State, by: &Caller, command: Command) -> Result<(), AppError> {
     let proposal = Proposal {
         id: None,
@@ -384,10 +385,10 @@ fn refused_problem(refused: &AppError, file: &str) -> Problem {
     }
 }
 
-/// Reads a configuration; its warnings come with it.
+/// Parses a configuration, and returns it with its warnings.
 ///
 /// # Errors
-/// Every mistake in it.
+/// Every error in it.
 pub fn parse(text: &str, file: &str) -> Result<(ClusterConfig, Vec<Problem>), AppError> {
     match tasuki_config::parse(text, file) {
         Ok(loaded) => Ok((loaded.config, loaded.warnings.iter().map(problem).collect())),
@@ -395,7 +396,7 @@ pub fn parse(text: &str, file: &str) -> Result<(ClusterConfig, Vec<Problem>), Ap
     }
 }
 
-/// A problem of the configuration crate, as faces show it.
+/// Converts a problem of the configuration crate for the front ends.
 #[must_use]
 pub fn problem(from: &tasuki_config::Problem) -> Problem {
     let place = |place: Option<usize>| place.and_then(|n| u32::try_from(n).ok()).unwrap_or(0);
@@ -418,7 +419,7 @@ fn scripts_missing(config: &ClusterConfig, base: &std::path::Path) -> Vec<String
     }
 }
 
-/// A mistake that only this server has, with what it found there and what to do.
+/// Formats a problem on this server, with the value found and the remedy.
 fn in_one_line(problem: &tasuki_config::Problem) -> String {
     let found = problem.found.as_ref().map(|found| format!(": {found}")).unwrap_or_default();
     format!("{}{found} ({}); {}", problem.message, problem.code, problem.remedy)

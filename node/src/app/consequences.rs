@@ -1,4 +1,4 @@
-//! What a new configuration means for what runs, told with every push and before it.
+//! The effect of a new configuration on running resources, shown by every push and dry run.
 
 use serde::{Deserialize, Serialize};
 use tasuki_core::{
@@ -10,35 +10,30 @@ use tasuki_core::{
 
 use super::ports::ResourceCheck;
 
-/// What becomes of something that runs.
+/// The effect on one running group or resource.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Consequence {
-    /// Its group.
     pub group: GroupName,
-    /// Which resource; empty for the group as a whole.
+    /// Empty for the whole group.
     pub resource: String,
-    /// What becomes of it.
     pub change: ResourceChange,
 }
 
 impl Consequence {
-    /// In words.
     #[must_use]
     pub fn says(&self) -> &'static str {
         match self.change {
             ResourceChange::Starts => "starts",
             ResourceChange::Stops => "stops, since it is not in the configuration",
-            ResourceChange::Restarts => "stops and starts again",
-            ResourceChange::FromNextStart => {
-                "runs on as it was started; the new settings hold from its next start on"
-            }
-            ResourceChange::Reloads => "runs on, and has the new settings at once",
+            ResourceChange::Restarts => "restarts",
+            ResourceChange::FromNextStart => "keeps running; the new settings apply from its next start",
+            ResourceChange::Reloads => "keeps running; the new settings apply immediately",
         }
     }
 }
 
-/// For every group that a server owns, by name. Whether an agent takes what is new while its resource runs, the
-/// one here says for all.
+/// The effects on every group that has an owner, in name order. This server's agent answers for all servers
+/// whether a resource can be reloaded.
 pub async fn consequences(
     state: &State,
     new: &ClusterConfig,
@@ -47,7 +42,7 @@ pub async fn consequences(
     let new = units(new);
     let mut all = Vec::new();
     for (group, entry) in &state.groups {
-        // What has no configuration is on its way out already.
+        // A group without a configuration is already being removed.
         let (Some(owner), Some(runs)) = (&entry.ownership.value.owner, &entry.config) else { continue };
         let mut of = |resource: &str, change| {
             all.push(Consequence { group: group.clone(), resource: resource.to_owned(), change });

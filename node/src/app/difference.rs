@@ -1,10 +1,10 @@
-//! The difference of two texts, line by line, as a unified diff.
+//! Produces a unified diff of two texts.
 
 use std::fmt::Write as _;
 
-/// Lines around a difference that are shown with it.
+/// Context lines around a change.
 const CONTEXT: usize = 3;
-/// Beyond this many comparisons the differing middle is shown as one piece.
+/// Above this many comparisons, the differing middle is shown as one hunk.
 const MOST: usize = 16 << 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -14,7 +14,7 @@ enum Line<'a> {
     New(&'a str),
 }
 
-/// The lines in which two texts differ; empty when there are none.
+/// Empty if the texts are equal.
 #[must_use]
 pub fn unified(old: &str, new: &str, old_name: &str, new_name: &str) -> String {
     let lines = compare(&old.lines().collect::<Vec<_>>(), &new.lines().collect::<Vec<_>>());
@@ -26,7 +26,7 @@ pub fn unified(old: &str, new: &str, old_name: &str, new_name: &str) -> String {
     let (mut at, mut old_at, mut new_at) = (0, 1, 1);
     while let Some(first) = lines[at..].iter().position(changed).map(|n| at + n) {
         let begin = first.saturating_sub(CONTEXT).max(at);
-        // A piece goes on as long as the next difference is near.
+        // A hunk continues while the next change is near.
         let mut last = first;
         while let Some(next) = lines[last + 1..].iter().position(changed) {
             if next > 2 * CONTEXT {
@@ -55,7 +55,7 @@ pub fn unified(old: &str, new: &str, old_name: &str, new_name: &str) -> String {
     text
 }
 
-/// Every line of both texts, with a longest common subsequence as what is the same.
+/// All lines of both texts, aligned on a longest common subsequence.
 fn compare<'a>(old: &[&'a str], new: &[&'a str]) -> Vec<Line<'a>> {
     let head = old.iter().zip(new).take_while(|(a, b)| a == b).count();
     let rest = old.len().min(new.len()) - head;

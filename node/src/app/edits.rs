@@ -1,6 +1,5 @@
-//! Edits of the present configuration: one resource, type or pool at a time. What comes out is
-//! checked by the same code as a file, and by every server, before it is proposed; an edit that was
-//! computed from an older configuration is refused (R12).
+//! Edits one resource, type or pool of the current configuration. The result is validated like a file, on
+//! every server, before it is proposed. An edit of an outdated configuration is refused (R12).
 
 mod addition;
 
@@ -28,7 +27,7 @@ impl App {
     /// Adds a resource outside every group.
     ///
     /// # Errors
-    /// Not allowed, mistakes, a server's refusal, no quorum.
+    /// Not allowed, an invalid configuration, a server's refusal, no quorum.
     pub async fn resource_add(
         &self,
         by: &Caller,
@@ -44,7 +43,7 @@ impl App {
     /// Changes attributes of a resource; those not named stay as they are.
     ///
     /// # Errors
-    /// Not allowed, no such resource, mistakes, a server's refusal, no quorum.
+    /// Not allowed, no such resource, invalid values, a server's refusal, no quorum.
     pub async fn resource_modify(
         &self,
         by: &Caller,
@@ -61,10 +60,10 @@ impl App {
         .await
     }
 
-    /// Takes a resource out of the configuration; what runs of it is stopped.
+    /// Removes a resource from the configuration, and stops its instances.
     ///
     /// # Errors
-    /// Not allowed, no such resource, others need it, a server's refusal, no quorum.
+    /// Not allowed, no such resource, still in use, a server's refusal, no quorum.
     pub async fn resource_delete(
         &self,
         by: &Caller,
@@ -80,7 +79,7 @@ impl App {
         .await
     }
 
-    /// Lets a resource be started, or lets nothing start it.
+    /// Enables or disables a resource. A disabled resource cannot be started.
     ///
     /// # Errors
     /// Not allowed, no such resource, no quorum.
@@ -106,7 +105,7 @@ impl App {
     /// Adds a resource type.
     ///
     /// # Errors
-    /// Not allowed, mistakes, no quorum.
+    /// Not allowed, an invalid configuration, no quorum.
     pub async fn type_add(
         &self,
         by: &Caller,
@@ -121,10 +120,10 @@ impl App {
         self.edit(by, dry_run, |_| Ok(()), |config| add.apply(config)).await
     }
 
-    /// Takes a resource type out of the configuration.
+    /// Removes a resource type.
     ///
     /// # Errors
-    /// Not allowed, no such type, a built-in one, others need it, no quorum.
+    /// Not allowed, no such type, a built-in one, still in use, no quorum.
     pub async fn type_delete(&self, by: &Caller, name: &TypeName, dry_run: bool) -> Result<Push, AppError> {
         let there = |state: &State| {
             let tree: TypeTree = tree_of(state)?;
@@ -141,17 +140,17 @@ impl App {
     /// Adds a server pool.
     ///
     /// # Errors
-    /// Not allowed, mistakes, no quorum.
+    /// Not allowed, an invalid configuration, no quorum.
     pub async fn pool_add(&self, by: &Caller, new: NewObject, dry_run: bool) -> Result<Push, AppError> {
         by.must_be(Role::Admin)?;
         let add = new.addition(Kind::Pool, &[], "")?;
         self.edit(by, dry_run, |_| Ok(()), |config| add.apply(config)).await
     }
 
-    /// Changes a server pool; what is not named stays as it is.
+    /// Changes a server pool; other attributes are unchanged.
     ///
     /// # Errors
-    /// Not allowed, no such pool, a built-in one, mistakes, no quorum.
+    /// Not allowed, no such pool, a built-in one, invalid values, no quorum.
     pub async fn pool_modify(
         &self,
         by: &Caller,
@@ -168,10 +167,10 @@ impl App {
         .await
     }
 
-    /// Takes a server pool out of the configuration.
+    /// Removes a server pool.
     ///
     /// # Errors
-    /// Not allowed, no such pool, a built-in one, others need it, no quorum.
+    /// Not allowed, no such pool, a built-in one, still in use, no quorum.
     pub async fn pool_delete(&self, by: &Caller, name: &PoolName, dry_run: bool) -> Result<Push, AppError> {
         self.edit(
             by,
@@ -182,7 +181,7 @@ impl App {
         .await
     }
 
-    /// Edits the configuration as a quorum has it now.
+    /// Edits the configuration after a quorum read.
     pub(super) async fn edit(
         &self,
         by: &Caller,
@@ -213,7 +212,7 @@ impl App {
     }
 }
 
-/// A resource of its own, or a member of a group.
+/// Accepts a standalone resource or a member of a group.
 fn resource_is_there(state: &State, name: &ResourceName) -> Result<(), AppError> {
     if state.definitions.contains_key(name) {
         return Ok(());

@@ -1,6 +1,6 @@
-//! The one table from an error to its code, its gRPC status, its exit code and its remedy.
+//! Maps each error to its code, gRPC status, exit code and remedy.
 //!
-//! `docs/errors` has a page for each code; a test compares.
+//! `docs/errors` has a page for each code, which a test checks.
 
 use serde::{Deserialize, Serialize};
 use tasuki_actors::handle::RegistryError;
@@ -9,61 +9,51 @@ use tasuki_core::registry::{Refusal, claims::ClaimRefusal};
 use super::{caller::Role, resources::ResourceError};
 use crate::identity::IdentityError;
 
-/// Why an intention was not carried out.
+/// The error of a service-layer operation.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AppError {
-    /// An argument that cannot be.
     #[error("{0}")]
     Invalid(String),
-    /// No such object.
-    #[error("no {kind} is called {name}")]
+    #[error("there is no {kind} named {name}")]
     NotFound {
         /// Server, group, registry key.
         kind: Kind,
-        /// As it was asked for.
         name: String,
     },
     /// The registry refused.
     #[error("{0}")]
     Refused(Refusal),
-    /// Nobody whom a quorum follows.
+    /// There is no leader with a quorum.
     #[error("the cluster has no quorum: {0}")]
     NoQuorum(String),
-    /// It may have happened or not.
-    #[error("the outcome is unclear: {0}")]
+    /// The change may or may not have been applied.
+    #[error("the outcome is unknown: {0}")]
     Unclear(String),
-    /// The caller's role is too small.
+    /// The caller's role is insufficient.
     #[error("{}; this needs {}", standing(who, *has), needs.word())]
-    PermissionDenied {
-        /// Who asked.
-        who: String,
-        /// What they are.
-        has: Role,
-        /// What they should be.
-        needs: Role,
-    },
-    /// The caller did not say who they are, or not credibly.
+    PermissionDenied { who: String, has: Role, needs: Role },
+    /// The caller has no valid credentials.
     #[error("{0}")]
     Unauthenticated(String),
-    /// A configuration with mistakes.
-    #[error("the configuration has {} mistake{}", mistakes(.0), if mistakes(.0) == 1 { "" } else { "s" })]
+    /// The configuration is invalid.
+    #[error("the configuration has {} error{}", mistakes(.0), if mistakes(.0) == 1 { "" } else { "s" })]
     Config(Vec<Problem>),
-    /// A configuration that some server cannot work with.
+    /// The configuration failed validation on a server.
     #[error("{0}")]
     ConfigElsewhere(String),
-    /// Something that stops every service and was not acknowledged.
+    /// An operation that stops every service was not confirmed.
     #[error("{0} stops every service of the cluster")]
     NotAcknowledged(&'static str),
-    /// The node cannot be reached; only on the side of the caller.
+    /// The node is unreachable. Raised only by clients.
     #[error("{0}")]
     Unreachable(String),
     /// A file that could not be read or written.
     #[error("{0}")]
     File(String),
-    /// Waited for the outcome as long as was allowed.
+    /// Timed out waiting for the outcome.
     #[error("{0}")]
     TookTooLong(String),
-    /// The work was accepted and did not succeed.
+    /// The operation was accepted but failed.
     #[error("{0}")]
     Failed(String),
     /// About a resource, a type or a server pool.
@@ -71,26 +61,14 @@ pub enum AppError {
     Resource(#[from] ResourceError),
     /// An error with a code of its own, from below (identity, store) or from another node.
     #[error("{message}")]
-    Coded {
-        /// Its code.
-        code: String,
-        /// What happened.
-        message: String,
-        /// What to do.
-        remedy: String,
-        /// How the command line ends.
-        exit: Exit,
-    },
+    Coded { code: String, message: String, remedy: String, exit: Exit },
 }
 
-/// What was not found.
+/// The kind of object that was not found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// A server.
     Server,
-    /// A group.
     Group,
-    /// A registry key.
     Key,
 }
 
@@ -104,7 +82,7 @@ impl std::fmt::Display for Kind {
     }
 }
 
-/// One mistake in a configuration, or a warning.
+/// An error or a warning in a configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Problem {
     /// `TSK-10nn`.
@@ -115,17 +93,15 @@ pub struct Problem {
     pub line: u32,
     /// From 1; 0 when about the whole line.
     pub column: u32,
-    /// What is wrong.
     pub message: String,
-    /// What to do.
     pub remedy: String,
-    /// It works nevertheless.
+    /// A warning does not prevent a push.
     pub warning: bool,
     /// For a terminal, with the line and a caret.
     pub rendered: String,
 }
 
-/// Who somebody is, and what they may.
+/// Describes a caller and its role.
 fn standing(who: &str, has: Role) -> String {
     let who = if who.starts_with("server ") { who.to_owned() } else { format!("user {who}") };
     match has {
@@ -138,20 +114,18 @@ fn mistakes(problems: &[Problem]) -> usize {
     problems.iter().filter(|problem| !problem.warning).count()
 }
 
-/// How the command line ends.
+/// The exit code of the command line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exit {
-    /// It failed.
     Failed = 1,
     /// Invalid command line or argument.
     Usage = 2,
     /// No such server, group or key.
     NotFound = 3,
-    /// Refused, or in conflict with what is.
+    /// Refused, or conflicts with the current state.
     Refused = 4,
     /// No quorum, or the node cannot be reached.
     Unreachable = 5,
-    /// The caller may not.
     PermissionDenied = 6,
 }
 
@@ -181,7 +155,6 @@ impl AppError {
         }
     }
 
-    /// How the command line ends.
     #[must_use]
     pub fn exit(&self) -> Exit {
         match self {
@@ -226,7 +199,6 @@ impl AppError {
         }
     }
 
-    /// What to do about it.
     #[must_use]
     pub fn remedy(&self) -> &str {
         match self {
@@ -238,21 +210,29 @@ impl AppError {
             Self::NoQuorum(_) => {
                 "`tasuki cluster status` shows which servers are up; start enough of them for a quorum"
             }
-            Self::Unclear(_) => "look at `tasuki cluster status` before you repeat it: it may have happened",
-            Self::Unreachable(_) => {
-                "check that the node runs (`systemctl status tasuki`) and that --data or --address names it"
+            Self::Unclear(_) => {
+                "check `tasuki cluster status` before retrying: the change may have been applied"
             }
-            Self::TookTooLong(_) => "it goes on by itself; `tasuki explain GROUP` says what it waits for",
-            Self::Failed(_) => "`tasuki explain GROUP` says why, `tasuki resource log NAME` what it printed",
+            Self::Unreachable(_) => {
+                "check that the node is running (`systemctl status tasuki`) and that --data or --address is correct"
+            }
+            Self::TookTooLong(_) => {
+                "the operation continues; `tasuki explain GROUP` shows what it is waiting for"
+            }
+            Self::Failed(_) => {
+                "`tasuki explain GROUP` shows the reason, `tasuki resource log NAME` the resource's output"
+            }
             Self::PermissionDenied { .. } => "ask an administrator, or use a certificate with that role",
             Self::Unauthenticated(_) => {
                 "give --identity DIR with a certificate of this cluster, or use the local socket as root"
             }
-            Self::Config(_) => "correct the file; `tasuki config check FILE` shows each mistake in its place",
-            Self::ConfigElsewhere(_) => {
-                "put right what the servers name, then push again; nothing was changed"
+            Self::Config(_) => {
+                "correct the file; `tasuki config check FILE` shows the location of each error"
             }
-            Self::NotAcknowledged(_) => "say --yes if that is what you want",
+            Self::ConfigElsewhere(_) => {
+                "fix the problems that the servers report, then push again; nothing was changed"
+            }
+            Self::NotAcknowledged(_) => "add --yes to confirm",
             Self::File(_) => "check the path, its permissions and the free space",
             Self::Resource(error) => error.remedy(),
             Self::Coded { remedy, .. } => remedy,
@@ -324,14 +304,14 @@ fn refusal_remedy(refusal: &Refusal) -> &'static str {
     match refusal {
         Refusal::NoSuchServer(_) => "`tasuki server list` shows the servers; `tasuki server add` adds one",
         Refusal::NoSuchGroup(_) => "`tasuki group status` shows the groups",
-        Refusal::AlreadyRuns { .. } => "nothing to do; `tasuki group move` brings it elsewhere",
+        Refusal::AlreadyRuns { .. } => "nothing to do; `tasuki group move` moves it to another server",
         Refusal::NotRunning(_) => "`tasuki group start` starts it",
         Refusal::Busy(_) => "wait until it has stopped; `tasuki group status` shows it",
         Refusal::NotAllowed { .. } => "name a server from the group's list, or add this one and push",
         Refusal::NowhereToGo(_) => "`tasuki explain GROUP` says why no other server can take it",
         Refusal::ServerDown(_) => "start the server, or name another one",
         Refusal::NotJoined(_) => "join it first: `tasuki cluster token`, then `tasuki cluster join` there",
-        Refusal::WrongMode(_) => "`tasuki cluster resume` lets the cluster run again",
+        Refusal::WrongMode(_) => "`tasuki cluster resume` resumes the cluster",
         Refusal::MovedOn { .. }
         | Refusal::NotWhole
         | Refusal::OtherIncarnation { .. }
@@ -339,69 +319,75 @@ fn refusal_remedy(refusal: &Refusal) -> &'static str {
         | Refusal::OtherEpoch { .. }
         | Refusal::NotOwner { .. }
         | Refusal::OtherVolumeEpoch { .. }
-        | Refusal::OlderRecord { .. } => "something changed meanwhile; look at it and try again",
+        | Refusal::OlderRecord { .. } => "the state changed concurrently; check it and try again",
         Refusal::ServerInUse(_) => {
-            "keep the server in the file, or take it out with `tasuki server remove SERVER`"
+            "keep the server in the file, or remove it with `tasuki server remove SERVER`"
         }
         Refusal::OtherLineage(_) | Refusal::AlreadyInitialised => {
-            "this is another cluster than the one meant; check --data or --address"
+            "this is a different cluster; check --data or --address"
         }
         Refusal::NoSuchVolume(_) => {
-            "`tasuki mirror status` shows the volumes; start its group once to make it"
+            "`tasuki mirror status` shows the volumes; start its group once to create it"
         }
         Refusal::VolumeKnown(_) => "nothing to do; `tasuki mirror status` shows it",
-        Refusal::NotGood { .. } => "`tasuki mirror status` says which copies are good; let the resync end",
-        Refusal::LastGood(_) => "bring another copy up to date first",
+        Refusal::NotGood { .. } => {
+            "`tasuki mirror status` shows which replicas are up to date; wait for the resync to finish"
+        }
+        Refusal::LastGood(_) => "bring another replica up to date first",
         Refusal::VolumeOpen { .. } => "stop its group first: `tasuki group stop`",
         Refusal::NoSuchMonitor(_) => "`tasuki monitor status` shows the monitors",
-        Refusal::StopsOthers { .. } => "stop those first, or say --force to stop them with it",
+        Refusal::StopsOthers { .. } => "stop those first, or add --force to stop them too",
         Refusal::Disabled(_) => "`tasuki resource enable` allows it to run again",
         Refusal::Exclusive { .. } => "move the other exclusive group away first",
         Refusal::NoSuchPool(_) => "`tasuki pool status` shows the pools",
         Refusal::PoolFull { .. } | Refusal::NotForPool { .. } => {
-            "nothing to do: the pools are filled again by the configuration of now"
+            "nothing to do: servers are reassigned to pools under the current configuration"
         }
         Refusal::NotInPool { .. } => "name a server of its pools; `tasuki pool status` shows them",
         Refusal::OnStandby(_) => {
             "name another server, or `tasuki server resume SERVER` lets it take groups again"
         }
         Refusal::NotFit { .. } => {
-            "`tasuki explain GROUP` says how fit each server is; wait until that one has caught up"
+            "`tasuki explain GROUP` shows each server's promotion score; wait until that server has caught up"
         }
-        Refusal::NotOnStandby(_) => "nothing to do; `tasuki server list` shows who is on standby",
-        Refusal::MonitorSuspended(_) => "`tasuki monitor resume MONITOR` has it look again",
+        Refusal::NotOnStandby(_) => "nothing to do; `tasuki server list` shows the servers on standby",
+        Refusal::MonitorSuspended(_) => "`tasuki monitor resume MONITOR` resumes it",
         Refusal::MonitorNotSuspended(_) => "nothing to do; `tasuki monitor status` shows what is suspended",
-        Refusal::DoesNotLook { .. } => "name a server on which it looks; `tasuki monitor status` shows them",
+        Refusal::DoesNotLook { .. } => {
+            "name a server on which the monitor is active; `tasuki monitor status` shows them"
+        }
         Refusal::FencingUnderWay(_) => "wait for its outcome; `tasuki fence status` shows it",
         Refusal::AlreadyFenced(_) => "nothing to do; start the server to bring it back",
         Refusal::NotFenced(_) => "`tasuki fence status` shows what was fenced",
-        Refusal::StillUp(_) => "`tasuki server shutdown SERVER` stops it in order",
-        Refusal::FenceFirst(_) => "`tasuki fence status` shows how far its fencing is",
+        Refusal::StillUp(_) => "`tasuki server shutdown SERVER` shuts it down cleanly",
+        Refusal::FenceFirst(_) => "`tasuki fence status` shows the progress of its fencing",
         Refusal::Leftover { .. } => {
             "`tasuki alert list` names the resource and the reason; the server retries its stop by itself"
         }
         Refusal::StillFenced(_) => {
-            "it is let in by itself once it runs; `tasuki fence status` says what is missing"
+            "it is readmitted automatically once it runs; `tasuki fence status` shows what is missing"
         }
         Refusal::NotYet { .. } => {
-            "bring every server and witness to this version; `tasuki cluster status` names those that are missing"
+            "upgrade every server and witness to this version; `tasuki cluster status` shows the remaining ones"
         }
         Refusal::TooOld { .. } => "start the newer version there again",
-        Refusal::Claim(ClaimRefusal::Name(_) | ClaimRefusal::Said) => "correct it and ask again",
+        Refusal::Claim(ClaimRefusal::Name(_) | ClaimRefusal::Said) => "correct it and try again",
         Refusal::Claim(ClaimRefusal::Full) => {
-            "`tasuki lock list` and `tasuki crew list` show them; end programs that nobody needs"
+            "`tasuki lock list` and `tasuki crew list` show them; stop the programs that are no longer needed"
         }
-        Refusal::Claim(ClaimRefusal::Over) => "nothing to do: it is free, or somebody else's by now",
+        Refusal::Claim(ClaimRefusal::Over) => "nothing to do: it is free, or held by another program by now",
         Refusal::OtherKey(_) => {
-            "let it join anew with an empty data folder, and a token from `tasuki cluster token`"
+            "join it again with an empty data directory and a token from `tasuki cluster token`"
         }
-        Refusal::OtherKeys => "`tasuki keys show` says which there are",
+        Refusal::OtherKeys => "`tasuki keys show` lists the current keys",
         Refusal::KeysNotTaken(_) | Refusal::KeysChangeOver(_) => {
-            "start them, or take them out with `tasuki server remove`; `tasuki keys show` says who is missing"
+            "start them, or remove them with `tasuki server remove`; `tasuki keys show` lists the missing members"
         }
-        Refusal::KeyOfMember(_) => "`tasuki server remove SERVER` takes it out, and ends its certificate",
-        Refusal::RunsNoGroups(_) => "end its node, and run `tasuki witness` there instead",
-        Refusal::Token(_) => "make a new token with `tasuki cluster token` on a member",
+        Refusal::KeyOfMember(_) => {
+            "`tasuki server remove SERVER` removes the member and revokes its certificate"
+        }
+        Refusal::RunsNoGroups(_) => "stop its node, and run `tasuki witness` there instead",
+        Refusal::Token(_) => "create a new token with `tasuki cluster token` on a member",
     }
 }
 

@@ -1,4 +1,4 @@
-//! What happens, as it happens.
+//! Streams cluster events to subscribers.
 
 use futures::{Stream, StreamExt as _, stream};
 use tasuki_actors::handle::Event;
@@ -8,12 +8,12 @@ use tokio::sync::broadcast::error::RecvError;
 use super::{App, AppError, Caller, Role, registry::Watched, wall_now};
 
 impl App {
-    /// Every event about an object or a kind of object: from now on, or from the change after a revision. A
-    /// subscriber that is too slow is told how many it lost rather than slowing the node down, and so is one that
-    /// comes too late.
+    /// Streams the events about an object or a kind of object, from now or from after a revision. A
+    /// subscriber that is too slow, or asks for a discarded revision, gets an event that reports the loss; it
+    /// never slows the node.
     ///
     /// # Errors
-    /// Only when the caller may not.
+    /// Not allowed.
     pub fn event_watch(
         &self,
         by: &Caller,
@@ -24,7 +24,7 @@ impl App {
         let heard = self.heard();
         let events = match from {
             None => heard.boxed(),
-            // Changes come from the registry itself, which leaves none out.
+            // Read changes from the registry, which has no gaps.
             Some(_) => {
                 let others = heard.filter(|event| std::future::ready(event.revision.is_none()));
                 stream::select(self.changes(by, from)?, others).boxed()
@@ -36,7 +36,7 @@ impl App {
         }))
     }
 
-    /// What this server says.
+    /// This node's events.
     fn heard(&self) -> impl Stream<Item = Event> + Send + 'static {
         let app = self.clone();
         stream::unfold(self.node.events(), move |mut events| {
@@ -70,7 +70,7 @@ impl App {
         }))
     }
 
-    /// Something is missing here.
+    /// An event that reports lost events.
     fn gap(&self, text: String) -> Event {
         let status = self.node.status();
         Event {
@@ -85,10 +85,10 @@ impl App {
     }
 }
 
-/// The kind of event that stands for others.
+/// The kind of the event that reports lost events.
 const LOST: &str = "events-lost";
 
-/// Whether an object is the one that is wanted, or of that kind.
+/// Whether `object` is `wanted`, or of that kind.
 pub(super) fn is_about(object: &str, wanted: &str) -> bool {
     let wanted = wanted.trim_matches('/');
     wanted.is_empty()

@@ -1,4 +1,4 @@
-//! Why a group is where it is, and why it is nowhere else: from the registry alone, so that every
+//! Explains a group's placement, and why each other server does not run it. Uses only the registry, so every
 //! server gives the same answer.
 
 use std::{collections::BTreeSet, time::Duration};
@@ -25,17 +25,16 @@ use super::{
     status::{self, GroupStatus},
 };
 
-/// The changes that an explanation shows.
+/// The number of changes in an explanation.
 const HISTORY_SHOWN: usize = 10;
-/// Milliseconds from a failure to its owner's word on it.
+/// The longest delay between a failure and its owner's report, in milliseconds.
 const NOTED_WITHIN: u64 = 5000;
-/// The failures that it shows.
+/// The number of failures in an explanation.
 const FAILURES_SHOWN: usize = 5;
 
-/// Why a group is as it is.
+/// The reasons for a group's state and placement.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Explanation {
-    /// The group.
     pub group: GroupStatus,
     /// Why, one sentence each.
     pub because: Vec<String>,
@@ -44,26 +43,24 @@ pub struct Explanation {
     /// Its last failures, oldest first.
     #[serde(default)]
     pub failures: Vec<String>,
-    /// What changed it lately, oldest first.
+    /// Its recent changes, oldest first.
     pub history: Vec<Change>,
 }
 
 /// Why a server does not run a group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NotThere {
-    /// Which server.
     pub server: ServerName,
     /// It could take the group now.
     pub available: bool,
-    /// Why it does not have it.
     pub because: Vec<String>,
 }
 
-/// Explains every group and instance that a name speaks of: a group, an instance, a resource with all
-/// its instances, or a resource of groups.
+/// Explains every group and instance that a name matches: a group, an instance, a resource with all its
+/// instances, or a member of groups.
 ///
 /// # Errors
-/// When nothing that runs has that name.
+/// When the name matches nothing.
 pub fn explain_named(state: &State, name: &str) -> Result<Vec<Explanation>, AppError> {
     let units = units_named(state, name);
     if units.is_empty() {
@@ -83,7 +80,7 @@ pub fn explain(state: &State, name: &GroupName) -> Result<Explanation, AppError>
         .ok_or_else(|| AppError::NotFound { kind: Kind::Group, name: name.to_string() })?;
     let up = |server: &&ServerName| state.presence(server).is_some_and(|presence| presence.up);
     let fit: BTreeSet<ServerName> = state.servers.keys().filter(up).cloned().collect();
-    // A cold start that waits for servers is over after a while: what is said here is said for good.
+    // Ignore the temporary wait for servers after a cold start.
     let input = Input { state, fit: &fit, since_start: Duration::MAX };
     let report = report(&input, name);
     let standings = report.iter().flat_map(|report| &report.servers);
@@ -92,7 +89,7 @@ pub fn explain(state: &State, name: &GroupName) -> Result<Explanation, AppError>
     let not_there = others.map(|(server, standing)| {
         let mut other = not_there(state, entry, server, standing);
         if let Some(Some(what)) = lack.and_then(|lack| lack.servers.get(server)) {
-            other.because.push(format!("it lacks what the group needs too: {what}"));
+            other.because.push(format!("it also lacks something that the group needs: {what}"));
         }
         other
     });
@@ -132,8 +129,8 @@ fn because(state: &State, name: &GroupName, entry: &GroupEntry, report: Option<&
         )),
         (Some(owner), None) => said.push(format!("{owner} owns it (epoch {})", ownership.epoch)),
         (None, _) => match &ownership.previous {
-            Some(previous) => said.push(format!("nobody owns it; {previous} did before")),
-            None => said.push("nobody owns it, and nobody ever did".to_owned()),
+            Some(previous) => said.push(format!("it has no owner; the last one was {previous}")),
+            None => said.push("it has never had an owner".to_owned()),
         },
     }
     match report.map(|report| &report.place) {
@@ -155,11 +152,11 @@ fn because(state: &State, name: &GroupName, entry: &GroupEntry, report: Option<&
         && state.standby(owner).is_some()
     {
         said.push(format!(
-            "{owner} is on standby: it leaves once it can run elsewhere, with all that it must be with"
+            "{owner} is on standby: the group moves once it can run elsewhere with everything colocated with it"
         ));
     }
     let aside = monitors::of_group(state, name, entry).into_iter().filter_map(|monitor| {
-        Some(format!("monitor {} is {}: what it would find is not mended", monitor.name, monitor.aside()?))
+        Some(format!("monitor {} is {}: its failures trigger no recovery", monitor.name, monitor.aside()?))
     });
     said.extend(aside);
     if let Some(release) = &ownership.release {
@@ -169,11 +166,11 @@ fn because(state: &State, name: &GroupName, entry: &GroupEntry, report: Option<&
     if let Some(vacated) = &ownership.vacated {
         said.push(format!("it was given up: {}", vacated.reason));
         if let Some(to) = &vacated.to {
-            said.push(format!("{to} is chosen to be next"));
+            said.push(format!("{to} is chosen as the next owner"));
         }
     }
     if entry.target.value == Target::Offline && ownership.owner.is_some() {
-        said.push("it is wanted offline".to_owned());
+        said.push("its desired state is offline".to_owned());
     }
     if let Some(report) = status::current_report(entry) {
         if let Some(failed) = &report.failed {
@@ -191,7 +188,7 @@ fn because(state: &State, name: &GroupName, entry: &GroupEntry, report: Option<&
     match state.cluster_mode() {
         ClusterMode::Running => {}
         ClusterMode::Suspended => {
-            said.push("the cluster is suspended: nothing starts, stops or moves by itself".to_owned());
+            said.push("the cluster is suspended: nothing starts, stops or moves automatically".to_owned());
         }
         ClusterMode::Stopping(_) => said.push("the cluster is shutting down".to_owned()),
     }
@@ -207,11 +204,11 @@ fn because(state: &State, name: &GroupName, entry: &GroupEntry, report: Option<&
 
 fn not_there(state: &State, entry: &GroupEntry, server: &ServerName, standing: &Standing) -> NotThere {
     let (available, mut because) = match standing {
-        // Only servers without the group are asked for.
+        // Not reached: the owner is filtered out.
         Standing::Owner => (true, Vec::new()),
         Standing::Rejected { why } => (false, vec![why.to_string()]),
         Standing::Best { by } => {
-            let words = "it is the best of those that could take it";
+            let words = "it is the best eligible server";
             (true, vec![by.map_or_else(|| words.to_owned(), |by| format!("{words}: {by}"))])
         }
         Standing::Worse { than, by } => (true, vec![format!("{than} is better: {by}")]),
@@ -221,7 +218,7 @@ fn not_there(state: &State, entry: &GroupEntry, server: &ServerName, standing: &
             (true, vec![format!("it would be better: {by}{but}")])
         }
     };
-    // Every reason that is plain to see, not only the first.
+    // List every evident reason, not only the first.
     let config = entry.config.as_ref().map(|config| &config.value);
     let listed = config.is_some_and(|config| config.servers.contains(server));
     let down = state.presence(server).filter(|presence| !presence.up);
@@ -248,14 +245,14 @@ fn not_there(state: &State, entry: &GroupEntry, server: &ServerName, standing: &
     NotThere { server: server.clone(), available, because }
 }
 
-/// Why a better server does not get what runs well elsewhere.
+/// Why a running group does not move to a better server.
 fn stays(entry: &GroupEntry, server: &ServerName) -> &'static str {
     let config = entry.config.as_ref().map(|config| &config.value);
     let automatic = config.is_some_and(|config| config.failback == Automatic::Auto);
     let home = config.is_some_and(|config| config.servers.first() == Some(server));
     match (automatic, home) {
-        (true, true) => "it goes home by itself only once it runs well and has not failed there",
-        (true, false) => "a running group goes back by itself to its home only",
+        (true, true) => "it fails back only once it is healthy and has not failed there",
+        (true, false) => "a running group fails back only to its home server",
         (false, _) => "a running group stays where it is (failback is manual)",
     }
 }
@@ -278,7 +275,7 @@ fn failures(state: &State, entry: &GroupEntry) -> Vec<String> {
     all.into_iter().skip(shown).map(|(_, words)| words).collect()
 }
 
-/// What it said as it failed, while the history has that: it was noted right after.
+/// The resource's message at a failure, if the history still has it. It is recorded just after the failure.
 fn said_then<'a>(state: &'a State, resource: &ResourceName, failure: &FailureRecord) -> Option<&'a str> {
     let by = Author::Server(failure.server.clone());
     let noted = state.history.iter().filter(|change| change.author == by && change.at >= failure.at);
@@ -290,10 +287,10 @@ fn said_then<'a>(state: &'a State, resource: &ResourceName, failure: &FailureRec
 fn failed_how(kind: FailureKind) -> &'static str {
     match kind {
         FailureKind::Start => "did not start",
-        FailureKind::Ended => "ended by itself",
+        FailureKind::Ended => "exited unexpectedly",
         FailureKind::Stop => "did not stop",
         FailureKind::Found => "was found failed by a monitor",
         FailureKind::TooOften => "failed too often",
-        FailureKind::Misconfigured => "did not start, and starts nowhere as it is configured",
+        FailureKind::Misconfigured => "did not start, and cannot start on any server as configured",
     }
 }

@@ -1,4 +1,4 @@
-//! Fencing as operators see and use it.
+//! Fencing operations: list and test devices, and request, confirm or lift a fencing.
 
 use serde::{Deserialize, Serialize};
 use tasuki_core::{
@@ -19,9 +19,7 @@ use super::{
 /// One device, without its secrets.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeviceView {
-    /// Its name.
     pub name: FenceName,
-    /// For people.
     pub comment: String,
     /// `agent`, `script`, `reservation` or `watchdog`.
     pub kind: String,
@@ -29,14 +27,13 @@ pub struct DeviceView {
     pub what: String,
     /// Whether its confirmation proves that a server neither runs nor writes.
     pub proves_off: bool,
-    /// The servers that name it.
+    /// The servers that use it.
     pub servers: Vec<ServerName>,
 }
 
 /// The fencing of one server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FencingView {
-    /// Which.
     pub server: ServerName,
     /// Levels in order; all devices of one must confirm.
     pub levels: Vec<Vec<FenceName>>,
@@ -44,19 +41,18 @@ pub struct FencingView {
     pub state: String,
     /// The devices that confirmed it; empty when an operator did.
     pub by: Vec<FenceName>,
-    /// The incarnation that it is about; zero without a fencing.
+    /// The fenced incarnation; zero if there is no fencing.
     pub incarnation: Incarnation,
-    /// Why it was asked for.
     pub because: String,
-    /// The last tries, oldest first.
+    /// The most recent attempts, oldest first.
     pub tries: Vec<FenceTry>,
 }
 
 impl App {
-    /// The fencing devices, as this server has applied them.
+    /// The fencing devices, as applied on this server.
     ///
     /// # Errors
-    /// Only when the caller may not.
+    /// Not allowed.
     pub fn fence_list(&self, by: &Caller) -> Result<Vec<DeviceView>, AppError> {
         by.must_be(Role::Viewer)?;
         let state = self.applied();
@@ -64,7 +60,7 @@ impl App {
         Ok(fences.into_iter().flatten().map(|(name, config)| device(&state, name, config)).collect())
     }
 
-    /// How every server, or one, is fenced, and how far its last fencing is.
+    /// The fencing levels and the state of the last fencing, for one server or all.
     ///
     /// # Errors
     /// Not allowed, no such server.
@@ -87,7 +83,7 @@ impl App {
         }
     }
 
-    /// Asks a device whether it answers, from this server.
+    /// Tests from this server whether a device responds.
     ///
     /// # Errors
     /// Not allowed, no such device.
@@ -97,21 +93,21 @@ impl App {
         let fences = state.settings.as_ref().map(|settings| &settings.value.fences);
         if !fences.is_some_and(|fences| fences.contains_key(device)) {
             let known: Vec<&str> = fences.into_iter().flatten().map(|(name, _)| name.as_str()).collect();
-            let there = if known.is_empty() { "there is none".to_owned() } else { known.join(", ") };
+            let there = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
             return Err(AppError::Coded {
                 code: "TSK-1738".to_owned(),
-                message: format!("no fencing device is called {device}; the devices: {there}"),
-                remedy: "`tasuki fence list` shows them; new ones come by `config push`".to_owned(),
+                message: format!("there is no fencing device named {device}; configured devices: {there}"),
+                remedy: "`tasuki fence list` shows them; add new ones with `config push`".to_owned(),
                 exit: Exit::NotFound,
             });
         }
         Ok(self.node.test_fence(device).await)
     }
 
-    /// Has a server fenced now, whether it answers or not.
+    /// Fences a server now, even if it responds.
     ///
     /// # Errors
-    /// Not allowed, not acknowledged, no such server, no device, under way already.
+    /// Not allowed, not confirmed, no such server, no device, already in progress.
     pub async fn fence_now(
         &self,
         by: &Caller,
@@ -125,7 +121,9 @@ impl App {
             return Err(no_device(server));
         }
         if !acknowledged {
-            return Err(not_acknowledged(format!("fencing {server} cuts off all that runs there")));
+            return Err(not_acknowledged(format!(
+                "fencing {server} abruptly stops everything that runs there"
+            )));
         }
         let because = format!("{} asked for it", by.name);
         let incarnation = presence.incarnation;
@@ -133,11 +131,11 @@ impl App {
         Ok(self.propose(by, command).await?.revision)
     }
 
-    /// Says in an operator's name that a server is off (R36). Refused while it is heard: that server
-    /// is not off.
+    /// Records an operator's confirmation that a server is powered off (R36). Refused while its heartbeats
+    /// arrive.
     ///
     /// # Errors
-    /// Not allowed, not acknowledged, no such server, or it is heard.
+    /// Not allowed, not confirmed, no such server, or it is still sending heartbeats.
     pub async fn fence_confirm(
         &self,
         by: &Caller,
@@ -151,21 +149,22 @@ impl App {
         if heard || self.node.status().server == *server {
             return Err(AppError::Coded {
                 code: "TSK-1739".to_owned(),
-                message: format!("server {server} is heard: it is not off"),
-                remedy: "stop it with `tasuki server shutdown`, or have it fenced with `tasuki fence now`"
+                message: format!("server {server} is still sending heartbeats, so it is not powered off"),
+                remedy: "stop it with `tasuki server shutdown`, or fence it with `tasuki fence now`"
                     .to_owned(),
                 exit: Exit::Refused,
             });
         }
         if !acknowledged {
-            let message = format!("if {server} is not off, what runs there runs twice from now on");
+            let message =
+                format!("if {server} is not powered off, its services will run twice (split brain)");
             return Err(not_acknowledged(message));
         }
         let command = Command::ServerFenced { server: server.clone(), incarnation, by: Vec::new() };
         Ok(self.propose(by, command).await?.revision)
     }
 
-    /// Ends a fencing by hand.
+    /// Lifts a fencing manually.
     ///
     /// # Errors
     /// Not allowed, no such server, nothing to lift.
@@ -185,7 +184,7 @@ fn joined<'a>(state: &'a State, server: &ServerName) -> Result<&'a Presence, App
 }
 
 pub(super) fn not_acknowledged(message: String) -> AppError {
-    let remedy = "say --yes if that is what you want".to_owned();
+    let remedy = "add --yes to confirm".to_owned();
     AppError::Coded { code: "TSK-1660".to_owned(), message, remedy, exit: Exit::Usage }
 }
 

@@ -1,4 +1,4 @@
-//! Failover groups.
+//! Operations on failover groups.
 
 use tasuki_actors::handle::Accepted;
 use tasuki_core::{
@@ -15,10 +15,10 @@ use super::{
 };
 
 impl App {
-    /// Every group, as this server has applied it; instances of resources are no groups here.
+    /// Every group, as applied on this server. Omits the instances of standalone resources.
     ///
     /// # Errors
-    /// Only when the caller may not.
+    /// Not allowed.
     pub fn group_list(&self, by: &Caller) -> Result<Vec<GroupStatus>, AppError> {
         by.must_be(Role::Viewer)?;
         let state = self.seen();
@@ -30,10 +30,10 @@ impl App {
             .collect())
     }
 
-    /// One group, as this server has applied it.
+    /// One group, as applied on this server.
     ///
     /// # Errors
-    /// When the caller may not, or there is no such group.
+    /// Not allowed, or no such group.
     pub fn group_status(&self, by: &Caller, group: &GroupName) -> Result<GroupStatus, AppError> {
         by.must_be(Role::Viewer)?;
         let state = self.seen();
@@ -44,7 +44,7 @@ impl App {
         Ok(status::group_with_monitors(&state, group, entry))
     }
 
-    /// Wants a group online. `because` is the operator's own words, or empty.
+    /// Sets a group's desired state to online. `because` is the operator's reason, or empty.
     ///
     /// # Errors
     /// Not allowed, refused, no quorum.
@@ -59,7 +59,7 @@ impl App {
         self.propose_because(by, Command::StartGroup { group, on }, because).await
     }
 
-    /// Wants a group offline; with `force` also when that stops others that depend on it.
+    /// Sets a group's desired state to offline. `force` allows dependent groups to stop too.
     ///
     /// # Errors
     /// Not allowed, refused, no quorum.
@@ -74,7 +74,7 @@ impl App {
         self.propose_because(by, Command::StopGroup { group, force }, because).await
     }
 
-    /// Wants a group on another server; with `force` also when that stops others that depend on it.
+    /// Requests a switchover. `force` allows dependent groups to stop.
     ///
     /// # Errors
     /// Not allowed, refused, no quorum.
@@ -99,19 +99,19 @@ impl App {
         self.propose(by, Command::ResetFailures { group }).await
     }
 
-    /// Why the groups and instances that a name speaks of are where they are, and why nowhere else.
+    /// Explains the placement of the groups and instances that a name matches.
     ///
     /// # Errors
-    /// When the caller may not, or nothing has that name.
+    /// Not allowed, or the name is unknown.
     pub fn explain_named(&self, by: &Caller, name: &str) -> Result<Vec<Explanation>, AppError> {
         by.must_be(Role::Viewer)?;
         explain::explain_named(&self.seen(), name)
     }
 
-    /// Why a group is where it is, and why it is nowhere else.
+    /// Explains a group's placement.
     ///
     /// # Errors
-    /// When the caller may not, or there is no such group.
+    /// Not allowed, or no such group.
     pub fn explain(&self, by: &Caller, group: &GroupName) -> Result<Explanation, AppError> {
         by.must_be(Role::Viewer)?;
         explain::explain(&self.seen(), group)

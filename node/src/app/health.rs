@@ -1,40 +1,38 @@
-//! Whether all is well, for monitoring: a level, and what stands against it.
+//! Summarises the cluster's health for monitoring systems, as a level with reasons.
 
 use serde::Serialize;
 use tasuki_core::registry::state::{GroupState, MonitorState, Target};
 
 use super::status::{ClusterStatus, GroupStatus, ModeName, ServerState, ServerStatus};
 
-/// How well the cluster does. The numbers are those that monitoring expects of a check's exit code.
+/// The values are the exit codes of a Nagios-style check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Level {
-    /// Everything that is wanted runs, and nothing is missing.
+    /// Everything that should run is running, with full redundancy.
     Ok = 0,
-    /// Everything that is wanted runs or is about to, but less could fail than usual.
+    /// Everything that should run is running or about to, but redundancy is reduced.
     Warning = 1,
-    /// Something that is wanted does not run, or nobody can say.
+    /// Something that should run is not running, or the state is unknown.
     Critical = 2,
 }
 
 /// The level, and every reason for it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Health {
-    /// The worst of what was found.
+    /// The worst finding.
     pub level: Level,
-    /// What was found, the worst first; when all is well, what there is.
+    /// The findings, worst first; a summary if there are none.
     pub because: Vec<String>,
 }
 
 impl Health {
-    /// One reason alone.
     #[must_use]
     pub fn only(level: Level, why: String) -> Self {
         Self { level, because: vec![why] }
     }
 }
 
-/// How the cluster does.
 #[must_use]
 pub fn health(status: &ClusterStatus) -> Health {
     let mut found = Vec::new();
@@ -57,7 +55,7 @@ pub fn health(status: &ClusterStatus) -> Health {
         bad.map(|monitor| (Level::Warning, format!("monitor {} is {}", monitor.name, monitor.state))),
     );
     found.extend(status.warnings.iter().map(|warning| (Level::Warning, warning.clone())));
-    // Two servers without a tie-break never survive a loss: that is no news.
+    // Two servers without a tie-break never survive a loss, so do not warn about that.
     let less = status.survival.voters_up < status.survival.voters;
     if status.confirmed && less && !status.survival.survives {
         found.push((Level::Warning, "the cluster cannot lose one more server".to_owned()));
@@ -101,7 +99,7 @@ fn server(server: &ServerStatus) -> Option<(Level, String)> {
         ServerState::Leaving => "is leaving",
         ServerState::NotHeard => "does not answer",
         ServerState::Up if server.silent => "is silent",
-        ServerState::Up if server.caution => "is not heard on every network",
+        ServerState::Up if server.caution => "has lost heartbeats on some networks",
         ServerState::Up | ServerState::Heard | ServerState::Joined => return None,
     };
     Some((Level::Warning, format!("{} {how}", server.name)))

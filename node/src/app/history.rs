@@ -1,4 +1,4 @@
-//! What changed, for one name: a server, a group, an instance, a resource, a pool, a type, a monitor.
+//! The change history of one name: a server, group, instance, resource, pool, type or monitor.
 
 use std::collections::BTreeSet;
 
@@ -10,8 +10,8 @@ use tasuki_core::{
 
 use super::{App, AppError, Caller, Role, error::Exit, registry::HISTORY_SHOWN};
 
-/// The groups and instances that a name speaks of: a group, an instance, a resource with all its
-/// instances, or a resource of groups.
+/// The groups and instances that a name matches: a group, an instance, a resource with all its instances, or
+/// a member of groups.
 #[must_use]
 pub fn units_named(state: &State, name: &str) -> Vec<GroupName> {
     let group = GroupName::from(name);
@@ -30,18 +30,18 @@ pub fn units_named(state: &State, name: &str) -> Vec<GroupName> {
     state.groups.iter().filter(has).map(|(name, _)| name.clone()).collect()
 }
 
-/// Nothing has that name.
+/// The error for an unknown name.
 pub(super) fn unknown(name: &str) -> AppError {
     AppError::Coded {
         code: "TSK-1726".to_owned(),
-        message: format!("nothing is called {name}"),
+        message: format!("there is no object named {name}"),
         remedy: "`tasuki registry list` shows everything that has a name; names are case-sensitive"
             .to_owned(),
         exit: Exit::NotFound,
     }
 }
 
-/// The name in a key: what stands after the kind of object.
+/// The object name in a key: the segment after the kind.
 fn name_in(key: &Key) -> Option<String> {
     let path = key.to_string();
     let mut parts = path.split('/');
@@ -50,10 +50,10 @@ fn name_in(key: &Key) -> Option<String> {
 }
 
 impl App {
-    /// The newest changes about what has a name, oldest first; all changes without one.
+    /// The newest changes to the named object, oldest first; to all objects if `name` is empty.
     ///
     /// # Errors
-    /// Not allowed, or nothing has that name, now or in what is kept.
+    /// Not allowed, or the name is neither in the registry nor in its history.
     pub fn history(&self, by: &Caller, name: &str, limit: Option<usize>) -> Result<Vec<Change>, AppError> {
         by.must_be(Role::Viewer)?;
         if name.is_empty() {
@@ -65,7 +65,7 @@ impl App {
         let of_name = |key: &Key| {
             name_in(key).is_some_and(|found| {
                 names.contains(&found)
-                    // Instances that are no more.
+                    // Instances that no longer exist.
                     || instances::resource_of(&GroupName::new(found)).is_some_and(|r| r.as_str() == name)
             })
         };

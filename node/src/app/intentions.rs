@@ -1,21 +1,21 @@
-//! Every intention of an operator, with where it can be said. A test compares this with the services and
-//! with the command line, so that no face forgets one.
+//! The table of operations and the front ends that offer them. A test compares it with the gRPC services and
+//! the command line, so that no front end omits one.
 //!
-//! What a method of the service layer is called says its words: `group_start` is `tasuki group start`. Here
-//! stands only what is said in another way.
+//! A service-layer method's name gives its command: `group_start` is `tasuki group start`. Only the
+//! exceptions are listed here.
 
-/// One intention.
+/// One operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Intention {
-    /// Its gRPC method, `Service/Method`; `None` for what needs no node.
+    /// Its gRPC method, `Service/Method`; `None` if it needs no node.
     pub rpc: Option<&'static str>,
-    /// Its words on the command line; `None` with the reason in [`Intention::why`].
+    /// Its command; `None` with the reason in [`Intention::why`].
     pub verb: Option<String>,
-    /// Why a face is missing.
+    /// Why a front end does not offer it.
     pub why: &'static str,
 }
 
-/// Said in these words instead.
+/// Methods whose commands have other names.
 const OTHERWISE: &[(&str, &[&str])] = &[
     ("Cluster/Status", &["cluster status", "check"]),
     ("Access/List", &["cluster certificate"]),
@@ -37,26 +37,26 @@ const OTHERWISE: &[(&str, &[&str])] = &[
     ("Registry/History", &["registry history", "history"]),
 ];
 
-/// Said by no operator, and why.
+/// Methods without a command, with the reason.
 const SILENT: &[(&str, &str)] = &[
     ("Lock/Take", "`tasuki lock NAME -- COMMAND` has no verb"),
     ("Lock/Confine", "called by `tasuki lock` before its command starts"),
     ("Lock/Renew", "called by `tasuki lock` while its command runs"),
-    ("Lock/Release", "said by `tasuki lock` when its command has ended"),
-    ("Crew/Leave", "said by `tasuki crew join` when it ends"),
-    ("Agent/Note", "said by agents of resources, in the words of the commands that they know"),
-    ("MirrorAdmin/Here", "asked by the server that serves `mirror status`"),
-    ("Keys/Collect", "asked by members, which take the cluster's new keys by themselves"),
-    ("Keys/Certify", "asked by members, which get their next certificates by themselves"),
-    ("Clock/Here", "asked by the server that serves `cluster clocks`"),
-    ("Vote/CheckHere", "asked by the server that serves `vote check` and `vote add`"),
-    ("Config/Check", "for faces without files; the command line checks with the same code"),
-    ("Config/CheckHere", "asked by the server that serves `config push`"),
+    ("Lock/Release", "called by `tasuki lock` when its command has ended"),
+    ("Crew/Leave", "called by `tasuki crew join` when it ends"),
+    ("Agent/Note", "called by resource agents through the compatibility commands"),
+    ("MirrorAdmin/Here", "called by the server that serves `mirror status`"),
+    ("Keys/Collect", "called by members to fetch the cluster's new keys"),
+    ("Keys/Certify", "called by members to renew their certificates"),
+    ("Clock/Here", "called by the server that serves `cluster clocks`"),
+    ("Vote/CheckHere", "called by the server that serves `vote check` and `vote add`"),
+    ("Config/Check", "for front ends without files; the command line checks with the same code"),
+    ("Config/CheckHere", "called by the server that serves `config push`"),
 ];
 
-/// Asked of no node, and why.
+/// Commands without a method, with the reason.
 const OFFLINE: &[(&str, &str)] = &[
-    ("cluster init", "makes the cluster that a node would answer for"),
+    ("cluster init", "creates the cluster, before any node runs"),
     ("cluster recover", "works with the files of a node that is stopped"),
     ("profile verify", "compares the copies of this server, with or without its node"),
     ("registry backups", "lists files of this server, with or without its node"),
@@ -65,13 +65,13 @@ const OFFLINE: &[(&str, &str)] = &[
     ("registry local", "works on the files of this server, with or without its node"),
     ("config build", "writes a file before there is a cluster; with one, the web manager has the same pages"),
     ("config check", "checks a file before there is a cluster; `config push --dry-run` asks the servers"),
-    ("single init", "makes the server that a node would answer for"),
+    ("single init", "creates the server, before its node runs"),
     ("single open", "changes the configuration and pushes it, as `config push` does"),
     ("completion", "prints a script for the shell"),
     ("manual", "writes the program's man pages"),
 ];
 
-/// All of them, from the calls that are served: `Service/Method`, and the name of the method here.
+/// Builds the table from the served calls, each as `Service/Method` and the service-layer method's name.
 #[must_use]
 pub fn all(calls: &[(&'static str, &'static str)]) -> Vec<Intention> {
     let mut all = Vec::new();

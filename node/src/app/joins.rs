@@ -1,4 +1,4 @@
-//! How a server becomes a member: `tasuki cluster join`, seen from a member.
+//! The member's side of `tasuki cluster join`.
 
 use std::net::IpAddr;
 
@@ -19,12 +19,11 @@ use crate::{
     witness::WitnessError,
 };
 
-/// What a new member is told.
+/// The reply to a successful join.
 #[derive(Clone)]
 pub struct Admission {
-    /// Who it is, and the keys that all servers share.
+    /// Its identity, and the keys that all servers share.
     pub welcome: Welcome,
-    /// The configuration.
     pub config: ClusterConfig,
     /// The members, the new one included.
     pub members: Vec<Member>,
@@ -37,25 +36,24 @@ pub struct JoinRequest {
     pub token_id: String,
     /// The token's secret part.
     pub secret: String,
-    /// Who joins.
     pub server: ServerName,
     /// The public half of its key.
     pub public_key: Vec<u8>,
     /// It joins as a witness.
     pub witness: bool,
-    /// The highest level of the registry that its program reads.
+    /// The highest feature level that it supports.
     pub level: Level,
-    /// When it began to ask, if it can be given a lost answer again.
+    /// When it first asked, if it can accept a repeat of a lost reply.
     pub began: Option<WallTime>,
 }
 
-/// So many are let in at once. Anybody can knock, and each costs a round to the voters.
+/// Limits concurrent joins: the call is unauthenticated, and each costs a quorum read.
 pub(super) const AT_A_TIME: usize = 4;
 
 impl App {
-    /// Admits a server that presents a token. The token is used up by a registry command, so that
-    /// it serves once, however many members it is shown to at the same time. What is refused is never
-    /// proposed: a voter's disk hears of good tokens only.
+    /// Admits a server that presents a token. A registry command consumes the token, so it works once even if
+    /// it is presented to several members at the same time. Invalid requests are never proposed, so they
+    /// cause no disk writes on voters.
     ///
     /// # Errors
     /// A token that is unknown, used, expired or for another server; no such server, or one that is up; no
@@ -79,7 +77,7 @@ impl App {
                 WitnessError::OtherRole { name: server.to_string(), cluster, server: is_server }.into()
             );
         }
-        // Made first: a key that cannot be signed must not use the token up.
+        // Sign first, so that a key that cannot be signed does not consume the token.
         let last = before.presence(&server).map_or(Incarnation(0), |presence| presence.incarnation);
         let addresses = addresses_of(&before, &server);
         let mut welcome = self.authority.issue(&server, RaftId(0), &addresses, &public_key, last)?;
@@ -95,11 +93,11 @@ impl App {
                     false => Command::Join { token, digest, server },
                 };
                 let accepted = self.propose_as(author, command, None, Vec::new()).await.map_err(|error| {
-                    // Somebody was faster.
+                    // A concurrent request got there first.
                     if let AppError::Refused(refusal) = error { not_let_in(refusal) } else { error }
                 })?;
                 welcome.raft_id = accepted.raft_id.ok_or_else(|| {
-                    AppError::Failed("the registry gave no Raft id out for this join".to_owned())
+                    AppError::Failed("the registry assigned no Raft id for this join".to_owned())
                 })?;
                 let state = self.applied();
                 if state.revision < accepted.revision { self.node.read().await? } else { state }
@@ -110,14 +108,14 @@ impl App {
             .ok_or_else(|| AppError::Failed("the registry has no configuration yet".to_owned()))?;
         let welcome = welcome.for_role(role)?;
         if witness {
-            // It may stand where others have access to it.
+            // A witness may run on a less trusted machine.
             config = secrets::without(&config);
         }
         Ok(Admission { welcome, members: members(&state), config })
     }
 }
 
-/// A running server's place is not free: whoever asked for it is told what to do instead.
+/// Adds a remedy to the refusal to replace a running server.
 fn not_let_in(refusal: Refusal) -> AppError {
     match refusal {
         Refusal::StillUp(server) => MembershipError::Runs(server).into(),

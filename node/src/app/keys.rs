@@ -1,4 +1,4 @@
-//! New keys for a cluster that runs: operators want them and say when the old ones go, members collect them.
+//! Online rotation of the cluster's keys. An operator starts and finishes it, and members fetch the new keys.
 
 use serde::{Deserialize, Serialize};
 use tasuki_actors::handle::Accepted;
@@ -15,28 +15,27 @@ use tasuki_core::{
 use super::{App, AppError, Caller, Role, fences::not_acknowledged, joins::addresses_of};
 use crate::identity::{Identity, Offer, key_sent};
 
-/// How far the cluster is with its keys.
+/// The progress of a key rotation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeysReport {
-    /// The newest authority.
+    /// The newest certificate authority.
     pub authority: Fingerprint,
-    /// How far.
     pub stage: Stage,
-    /// When it was made; `None` of the one that the cluster began with.
+    /// When it was created; `None` for the cluster's original one.
     pub since: Option<WallTime>,
-    /// Who wanted it.
+    /// The operator who started the rotation.
     pub by: String,
     /// Members that the next step waits for.
     pub missing: Vec<ServerName>,
-    /// People and programs whose listed certificates are older than the new authority.
+    /// Clients whose listed certificates predate the new certificate authority.
     pub outside: Vec<String>,
 }
 
-/// What a member is told that asks about keys.
+/// The reply to a member's request for keys.
 pub struct Collected {
     /// The keys that it lacks.
     pub offer: Option<Offer>,
-    /// The stage that it may go on to.
+    /// The stage that it may advance to.
     pub stage: Option<Stage>,
 }
 
@@ -45,7 +44,7 @@ impl App {
         self.authority.identity().ok_or_else(|| AppError::Failed("this server has no keys".to_owned()))
     }
 
-    /// The newest keys, and who lacks them.
+    /// The newest keys, and the members that lack them.
     ///
     /// # Errors
     /// Not allowed, no quorum.
@@ -72,7 +71,7 @@ impl App {
         })
     }
 
-    /// Makes new keys on this server; every member takes them by itself.
+    /// Generates new keys on this server. Every member fetches them automatically.
     ///
     /// # Errors
     /// Not allowed, not acknowledged, refused, no quorum.
@@ -83,7 +82,7 @@ impl App {
             && !acknowledged
         {
             let why = format!(
-                "the keys of {} are not in use yet; they are replaced, and certificates of them are good for nothing",
+                "the keys of {} are not in use yet; they will be replaced, and certificates issued with them become invalid",
                 keys.since
             );
             return Err(not_acknowledged(why));
@@ -96,30 +95,30 @@ impl App {
         Ok(accepted)
     }
 
-    /// Has servers change over to the new keys.
+    /// Switches the servers to the new keys.
     ///
     /// # Errors
-    /// Not allowed, not acknowledged, somebody lacks them, no quorum.
+    /// Not allowed, not confirmed, a member lacks them, no quorum.
     pub async fn keys_finish(&self, by: &Caller, acknowledged: bool) -> Result<Accepted, AppError> {
         by.must_be(Role::Admin)?;
         let state = self.node.read().await?;
         let Some(keys) = state.new_keys() else {
-            return Err(AppError::Invalid("the cluster has the keys that it began with".to_owned()));
+            return Err(AppError::Invalid("the cluster still has its original keys".to_owned()));
         };
         let command = KeysCommand::Finish { authority: keys.authority.clone() };
         if !acknowledged {
             let outside = match older(&state) {
-                none if none.is_empty() => "everybody who is listed has a new one".to_owned(),
-                some => format!("these have no new one: {}", some.join(", ")),
+                none if none.is_empty() => "every listed client has a new certificate".to_owned(),
+                some => format!("these clients have no new certificate: {}", some.join(", ")),
             };
             return Err(not_acknowledged(format!(
-                "certificates of the old authority will be good for nothing; {outside}"
+                "certificates from the old certificate authority will become invalid; {outside}"
             )));
         }
         self.propose(by, Command::Keys { command }).await
     }
 
-    /// Tells a member what it does next about keys, and gives it those that it lacks.
+    /// Tells a member its next rotation step, and sends the keys that it lacks.
     ///
     /// # Errors
     /// Not a member, not its key, this server does not have them either, no quorum.
@@ -160,19 +159,20 @@ impl App {
     }
 }
 
-/// Which member asks, by its key. One that joined with an older version may not have shown any; TLS has checked the one it
-/// has.
+/// Identifies the calling member by its key. One that joined with an older version may have no key
+/// registered; TLS has verified the one that it uses.
 pub(super) fn member(by: &Caller, public_key: &[u8], state: &State) -> Result<ServerName, AppError> {
     let Some(server) = by.as_server() else {
-        return Err(AppError::Invalid("only members of the cluster collect its keys".to_owned()));
+        return Err(AppError::Invalid("only members of the cluster can fetch its keys".to_owned()));
     };
     match state.known(&server, &key_sent(public_key)) {
         Known::Member => Ok(server),
-        _ => Err(AppError::Invalid(format!("this is not the key by which {server} is known"))),
+        _ => Err(AppError::Invalid(format!("this is not the registered key of {server}"))),
     }
 }
 
-/// Whose listed certificates were made before everybody trusted the new authority.
+/// The holders of listed certificates that were issued before all members trusted the new certificate
+/// authority.
 fn older(state: &State) -> Vec<String> {
     let Some(access) = state.access.as_ref().map(|access| &access.value) else { return Vec::new() };
     let known = access.keys.as_ref().and_then(|keys| keys.known);

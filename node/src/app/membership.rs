@@ -1,5 +1,5 @@
-//! Servers that come for good and go for good: added to the configuration, removed from it and from
-//! Raft at once, and machines that take a dead one's place.
+//! Permanent membership changes: adds a server to the configuration, removes one from the configuration and
+//! Raft together, or replaces a dead machine.
 
 use std::time::Duration;
 
@@ -20,59 +20,55 @@ use super::{
     error::{Exit, Kind},
 };
 
-/// Why a server cannot go, or not now.
+/// Why a server cannot be removed or replaced now.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MembershipError {
-    /// Something needs it.
+    /// The configuration depends on it.
     #[error("server {server} is still needed: {why}")]
-    Needed {
-        /// Which.
-        server: ServerName,
-        /// By what.
-        why: String,
-    },
-    /// Nobody else votes.
-    #[error("server {0} is the only one that votes: without it there is no registry")]
+    Needed { server: ServerName, why: String },
+    /// It is the only voter.
+    #[error("server {0} is the only voter: the registry would be lost without it")]
     LastVoter(ServerName),
-    /// The others are no quorum.
+    /// The remaining voters would have no quorum.
     #[error(
         "server {server} is needed for the quorum: of the {voters} other voters {} is down, and {needed} must be up",
         .down.iter().map(ServerName::as_str).collect::<Vec<_>>().join(", ")
     )]
     Quorum {
-        /// Which.
         server: ServerName,
-        /// How many others vote.
+        /// The number of other voters.
         voters: usize,
         /// Which of those are down.
         down: Vec<ServerName>,
         /// How many must be up.
         needed: usize,
     },
-    /// It answers this call.
-    #[error("server {0} answers this call, and does not remove itself")]
+    /// It is the server that handles this call.
+    #[error("server {0} is handling this call, and cannot remove itself")]
     Itself(ServerName),
-    /// It runs.
-    #[error("server {0} is up: no other machine takes its place")]
+    /// It is running.
+    #[error("server {0} is up, so it cannot be replaced")]
     Runs(ServerName),
 }
 
 impl From<MembershipError> for AppError {
     fn from(error: MembershipError) -> Self {
         let (code, remedy) = match &error {
-            MembershipError::Needed { .. } => {
-                ("TSK-1760", "name other servers there, or take these out, and push; then remove the server")
-            }
+            MembershipError::Needed { .. } => (
+                "TSK-1760",
+                "assign other servers to these objects, or delete them, and push; then remove the server",
+            ),
             MembershipError::LastVoter(_) => {
-                ("TSK-1761", "add another server first, or end the cluster with `tasuki cluster shutdown`")
+                ("TSK-1761", "add another server first, or stop the cluster with `tasuki cluster shutdown`")
             }
             MembershipError::Quorum { .. } => {
-                ("TSK-1762", "start those, or remove those first that will not come back")
+                ("TSK-1762", "start those servers, or first remove the ones that will not return")
             }
-            MembershipError::Itself(_) => ("TSK-1763", "say it on another member, or with --address to one"),
+            MembershipError::Itself(_) => {
+                ("TSK-1763", "run the command on another member, or give one with --address")
+            }
             MembershipError::Runs(_) => {
-                let remedy = "join under a name of its own (`tasuki server add`); or take the one that runs out \
-                              first (`tasuki server remove --stop`), or stop it there and say `tasuki server replace`";
+                let remedy = "join under a new name (`tasuki server add`); or remove the running server first (`tasuki server remove --stop`), or stop it and run `tasuki server replace`";
                 ("TSK-1772", remedy)
             }
         };
@@ -85,10 +81,10 @@ impl From<MembershipError> for AppError {
     }
 }
 
-/// How far a removal is.
+/// The progress of a removal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Removal {
-    /// The server hands its groups over and stops; to be asked again when it is down.
+    /// The server is handing over its groups and stopping. Repeat the call when it is down.
     Stopping(Accepted),
     /// It is gone from the registry and from the configuration.
     Removed(Push),
@@ -103,8 +99,8 @@ impl App {
         self.edit(by, dry_run, |_| Ok(()), |config| tasuki_config::edit_server_add(config, &new)).await
     }
 
-    /// Takes a server out for good, from Raft, from the registry and from the configuration. One that
-    /// is up is stopped in order first when `stop` says so, and left alone otherwise.
+    /// Removes a server permanently from Raft, the registry and the configuration. A server that is up is
+    /// shut down first if `stop` is set; otherwise the call is refused.
     ///
     /// # Errors
     /// Not acknowledged, not allowed, still up, still needed, no quorum.
@@ -119,8 +115,8 @@ impl App {
         if !acknowledged {
             return Err(AppError::Coded {
                 code: "TSK-1660".to_owned(),
-                message: format!("server remove takes {server} out of the cluster for good"),
-                remedy: "say --yes if that is what you want".to_owned(),
+                message: format!("server remove permanently removes {server} from the cluster"),
+                remedy: "add --yes to confirm".to_owned(),
                 exit: Exit::Usage,
             });
         }
@@ -160,7 +156,7 @@ impl App {
         Ok(Removal::Removed(push))
     }
 
-    /// A token with which a new machine takes the place of a dead one, under a new Raft id (R23).
+    /// Issues a token with which a new machine replaces a dead one, under a new Raft id (R23).
     ///
     /// # Errors
     /// Not allowed, no such server, it is up, no quorum.
@@ -173,8 +169,8 @@ impl App {
         self.cluster_token(by, Some(server.clone()), valid).await
     }
 
-    /// Whether those that vote besides this server are a quorum of their own. A learner that could
-    /// take its vote over does so by itself, and only once it has caught up.
+    /// Checks that the other voters have a quorum without this server. Learners do not count: one is promoted
+    /// automatically, but only once it has caught up.
     fn leaves_a_quorum(&self, state: &State, server: &ServerName) -> Result<(), MembershipError> {
         let voters = self.node.status().raft.voters;
         if !voters.contains(server) {
@@ -184,7 +180,7 @@ impl App {
         if others.is_empty() {
             return Err(MembershipError::LastVoter(server.clone()));
         }
-        // A witness is not up or down to the registry.
+        // The registry does not track whether a witness is up.
         let is_down = |other: &ServerName| {
             let runs = state.servers.get(other).is_some_and(|entry| entry.config.value.role.runs_groups());
             runs && state.presence(other).is_none_or(|presence| !presence.up)

@@ -1,7 +1,8 @@
-//! Mirrored disks: how every copy is, as all servers that keep one say, and what operators ask for.
+//! Mirrored disks: the status of every replica, merged from the servers that keep one, and operators'
+//! requests.
 //!
-//! What changes the registry is proposed; what the data path does is done by the server that has the
-//! volume open, wherever it was asked for.
+//! Registry changes are proposed. Data path requests are forwarded to the primary, whichever server receives
+//! them.
 
 mod differences;
 mod orders;
@@ -34,19 +35,18 @@ pub use self::{
 };
 use super::{App, AppError, Caller, Role, error::Exit, joins::addresses_of};
 
-/// The mirrored volumes of this server, for the service layer; in the program always a
-/// [`MirrorsHandle`].
+/// This server's mirrored volumes. Outside tests, always a [`MirrorsHandle`].
 #[async_trait]
 pub trait Mirrors: Send + Sync + 'static {
-    /// Every copy here.
+    /// Every local replica.
     fn list(&self) -> Vec<MirrorView>;
-    /// A word to a volume that is open here.
+    /// Sends a request to a volume that is open here.
     fn wish(&self, volume: &VolumeName, wish: Wish) -> Result<(), MirrorError>;
-    /// Ends what is under way.
+    /// Cancels a running rebuild or verification.
     fn stop(&self, volume: &VolumeName) -> Result<(), MirrorError>;
-    /// What other copies lack, as far as this one knows: offsets and lengths in bytes.
+    /// The extents that other replicas are known to lack: offsets and lengths in bytes.
     fn lacks(&self, volume: &VolumeName) -> Result<BTreeMap<ServerName, Vec<(u64, u64)>>, MirrorError>;
-    /// Whether the data of this server's copy and of another's have gone apart.
+    /// Whether the local replica and another server's have diverged (split brain).
     fn is_apart(&self, volume: &VolumeName, server: &ServerName) -> bool {
         let link = |copy: MirrorView| {
             let path = copy.path.filter(|_| copy.volume == *volume)?;
@@ -54,11 +54,11 @@ pub trait Mirrors: Send + Sync + 'static {
         };
         self.list().into_iter().any(|copy| link(copy) == Some(LinkState::Diverged))
     }
-    /// Begins to compare the copies.
+    /// Starts comparing the replicas.
     fn verify(&self, volume: &VolumeName, peer: &ServerName, repair: bool) -> Result<(), MirrorError>;
-    /// The disk under the copy here had failed, and is in order again.
+    /// Puts the local replica back in use after its failed disk was repaired.
     async fn mend(&self, volume: &VolumeName) -> Result<(), MirrorError>;
-    /// As large as the data areas allow now.
+    /// Grows the volume to the size that the data areas allow.
     async fn resize(&self, volume: &VolumeName) -> Result<u64, MirrorError>;
 }
 
@@ -96,76 +96,68 @@ impl Mirrors for MirrorsHandle {
 /// One mirrored disk.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumeStatus {
-    /// Its name.
     pub name: VolumeName,
-    /// Its group.
     pub group: GroupName,
     /// Its size in bytes; zero when it was never opened.
     pub size: u64,
-    /// Who has it open.
+    /// The server that has it open.
     pub owner: Option<ServerName>,
     /// Grows with each opening.
     pub epoch: Epoch,
-    /// The lineage of its data.
+    /// Identifies the history of its data.
     pub generation: Generation,
-    /// Where the copy is good.
+    /// The servers whose replicas are up to date.
     pub good: Vec<ServerName>,
-    /// The last time that it went on from a copy that was not good.
+    /// The last time that an outdated replica was forced into use.
     pub forced: Option<ForcedStatus>,
-    /// Of each server of its group, in that order.
+    /// One for each server of its group, in that order.
     pub copies: Vec<CopyStatus>,
 }
 
-/// An operator let it go on from a copy that was not known to be good.
+/// Records that an operator forced the use of a replica that was not known to be up to date.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ForcedStatus {
-    /// From whose copy.
+    /// The server of the forced replica.
     pub server: ServerName,
-    /// The copies that were good then.
+    /// The replicas that were up to date then.
     pub instead_of: Vec<ServerName>,
-    /// When.
     pub at: WallTime,
 }
 
-/// The copy of one server.
+/// One server's replica.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CopyStatus {
-    /// Whose.
     pub server: ServerName,
     /// The data area.
     pub data: PathBuf,
-    /// The management area.
+    /// The metadata area.
     pub metadata: PathBuf,
-    /// What its server says; nothing, when that does not answer.
+    /// Its server's report; `None` if the server does not respond.
     pub here: Option<CopyHere>,
-    /// Why it does not.
+    /// Why there is no report.
     pub silent: String,
-    /// The relation to the other copies, as both sides together say.
+    /// The replication link's state, merged from both ends.
     pub link: LinkState,
-    /// Its colour in the mirror helper (C21).
+    /// Its colour, as in CLUSTERPRO's Mirror Disk Helper.
     pub colour: Colour,
-    /// Bytes that it lacks, as far as the server knows that has the volume open.
+    /// Bytes that it lacks, according to the primary.
     pub dirty: Option<u64>,
-    /// A resync into it, or a check of it.
+    /// A running resync into it, or a verification.
     pub progress: Option<ProgressView>,
 }
 
-/// A copy, as its own server sees it.
+/// A replica, as reported by its own server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CopyHere {
-    /// Which volume.
     pub volume: VolumeName,
-    /// What the server does with it.
     pub role: CopyRole,
-    /// How it is.
     pub disk: DiskState,
     /// Size in bytes.
     pub size: u64,
     /// The epoch that it knows.
     pub epoch: Epoch,
-    /// The lineage of its data.
+    /// Identifies the history of its data.
     pub generation: Generation,
-    /// Its device.
     pub device: Option<PathBuf>,
     /// The socket of its NBD export.
     pub export: Option<PathBuf>,
@@ -173,65 +165,58 @@ pub struct CopyHere {
     pub frozen: bool,
     /// Why it is not open.
     pub problem: String,
-    /// The other copies; on a secondary, the primary's.
+    /// The other replicas; on a secondary, the primary's.
     pub peers: Vec<PeerStatus>,
-    /// What went through since it was opened.
+    /// I/O since it was opened.
     pub counters: Counters,
-    /// What the last check found.
+    /// The result of the last verification.
     pub verified: Option<Verified>,
 }
 
-/// Another server's copy, as the data path of this one sees it.
+/// Another server's replica, as seen by the local data path.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeerStatus {
-    /// Whose.
     pub server: ServerName,
-    /// The relation.
     pub link: LinkState,
     /// How writes treat it.
     pub mode: PeerMode,
     /// Bytes that it lacks.
     pub dirty: u64,
-    /// A resync or check under way.
+    /// A running resync or verification.
     pub progress: Option<ProgressView>,
 }
 
-/// How far a resync or a check is. Bytes, bytes a second, milliseconds.
+/// The progress of a resync or verification.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProgressView {
-    /// To go through in all.
+    /// Bytes to process.
     pub total: u64,
-    /// Gone through.
+    /// Bytes processed.
     pub done: u64,
-    /// Of these, what had to be sent.
+    /// Bytes of those that had to be sent.
     pub sent: u64,
-    /// Lately.
+    /// The recent rate, in bytes per second.
     pub rate: u64,
-    /// What remains, where it is known.
+    /// The estimated time left.
     pub remaining_ms: Option<u64>,
 }
 
-/// What went through a volume since it was opened.
+/// A volume's I/O since it was opened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Counters {
-    /// Reads answered.
     pub reads: u64,
-    /// Writes answered.
     pub writes: u64,
-    /// Flushes answered.
     pub flushes: u64,
-    /// Bytes read.
     pub read_bytes: u64,
-    /// Bytes written.
     pub written_bytes: u64,
-    /// Bytes of writes under way.
+    /// Bytes of writes in flight.
     pub in_flight: u64,
 }
 
-/// What a check of the copies found.
+/// The result of a verification.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Verified {
-    /// Against whom.
+    /// The peer that was compared.
     pub server: Option<ServerName>,
     /// Bytes compared.
     pub compared: u64,
@@ -327,7 +312,7 @@ impl From<MirrorView> for CopyHere {
 }
 
 impl App {
-    /// Every mirrored disk, or one, as the servers that keep its copies see it.
+    /// The status of one mirrored disk or all, from the servers that keep the replicas.
     ///
     /// # Errors
     /// Not allowed, or no disk of that name.
@@ -362,10 +347,10 @@ impl App {
         Ok(wanted.into_iter().map(status).collect())
     }
 
-    /// The copies of this server.
+    /// This server's replicas.
     ///
     /// # Errors
-    /// Only when the caller may not.
+    /// Not allowed.
     pub fn mirror_here(&self, by: &Caller) -> Result<Vec<CopyHere>, AppError> {
         by.must_be(Role::Viewer)?;
         let mirrors = self.mirrors.iter().flat_map(|mirrors| mirrors.list());
@@ -389,7 +374,7 @@ impl App {
     }
 }
 
-/// Where a server's service layer is reached.
+/// The addresses and port of a server's node.
 fn place_of(state: &State, server: &ServerName) -> (Vec<std::net::IpAddr>, u16) {
     let port = state.settings.as_ref().map_or(0, |settings| settings.value.port);
     (addresses_of(state, server), port)
@@ -408,7 +393,7 @@ fn disks(state: &State) -> impl Iterator<Item = (VolumeName, GroupName, GroupCon
     })
 }
 
-/// The disk of this name, or that there is none.
+/// The group of the named disk.
 fn disk_of(state: &State, name: &VolumeName) -> Result<(GroupName, GroupConfig), AppError> {
     let found = disks(state).find(|(own, ..)| own == name).map(|(_, name, group, _)| (name, group));
     found.ok_or_else(|| {
@@ -420,7 +405,7 @@ fn disk_of(state: &State, name: &VolumeName) -> Result<(GroupName, GroupConfig),
             }
             None => "`tasuki mirror status` lists them".to_owned(),
         };
-        coded("TSK-1810", format!("no mirrored disk is called {name}"), &remedy, Exit::NotFound)
+        coded("TSK-1810", format!("there is no mirrored disk named {name}"), &remedy, Exit::NotFound)
     })
 }
 
@@ -429,11 +414,11 @@ fn failed(error: MirrorError) -> AppError {
         MirrorError::Idle(_) => coded(
             "TSK-1863",
             error.to_string(),
-            "nothing needs to be done; `tasuki mirror status` shows what is under way",
+            "nothing needs to be done; `tasuki mirror status` shows what is in progress",
             Exit::Refused,
         ),
         MirrorError::NotOpen { why, .. } => {
-            let remedy = remedy(why).unwrap_or("`tasuki mirror status` shows how the copies are");
+            let remedy = remedy(why).unwrap_or("`tasuki mirror status` shows the state of the replicas");
             coded("TSK-1818", error.to_string(), remedy, Exit::Refused)
         }
         MirrorError::OpenHere(_) => {
@@ -441,11 +426,12 @@ fn failed(error: MirrorError) -> AppError {
             coded("TSK-1818", error.to_string(), remedy, Exit::Refused)
         }
         MirrorError::CountedOn(_) => {
-            let remedy = "start its group: the disk is tried again where its copy is the last good one";
+            let remedy =
+                "start its group: the disk is retried on the server with the last up-to-date replica";
             coded("TSK-1818", error.to_string(), remedy, Exit::Refused)
         }
         _ => {
-            let remedy = "`tasuki mirror status` shows who has it open";
+            let remedy = "`tasuki mirror status` shows which server has it open";
             coded("TSK-1818", error.to_string(), remedy, Exit::Refused)
         }
     }
@@ -455,7 +441,7 @@ fn coded(code: &str, message: String, remedy: &str, exit: Exit) -> AppError {
     AppError::Coded { code: code.to_owned(), message, remedy: remedy.to_owned(), exit }
 }
 
-/// What all its servers say of one disk, put together.
+/// Merges the servers' reports on one disk.
 fn together(
     state: &State,
     name: VolumeName,
@@ -475,13 +461,13 @@ fn together(
         let here = own(server);
         let silent = match of(server) {
             Some(Err(why)) => why.clone(),
-            Some(Ok(_)) if here.is_none() => "it has not begun to keep a copy yet".to_owned(),
+            Some(Ok(_)) if here.is_none() => "it has no replica yet".to_owned(),
             _ => String::new(),
         };
         let there = primary.as_ref().and_then(|copy| copy.peers.iter().find(|peer| peer.server == *server));
         let link = link_of(here.as_ref(), there);
         let colour = match &here {
-            // Its server answers, and cannot use it.
+            // The server responds, but cannot use its replica.
             Some(copy) if copy.disk == DiskState::Diskless && !copy.problem.is_empty() => Colour::Red,
             Some(copy) => Colour::of(copy.disk, link),
             None => Colour::Grey,
@@ -517,8 +503,7 @@ fn together(
     }
 }
 
-/// The link of one copy: of a primary the worst of its own, of a secondary what the primary says, and
-/// what it says itself where there is none.
+/// A replica's link state: the primary's view of it if there is one, otherwise the worst of its own links.
 fn link_of(here: Option<&CopyHere>, there: Option<&PeerStatus>) -> LinkState {
     let worst = |links: Vec<LinkState>| {
         let order = [

@@ -1,5 +1,5 @@
-//! Leads this server's clock to that of a reference server, where that is asked for and nothing else keeps it right.
-//! What is decided is in `tasuki_core::wall_clock`.
+//! Slews this server's clock towards a reference server, if enabled and no time service runs. The decisions
+//! are in `tasuki_core::wall_clock`.
 
 use std::{env, mem::discriminant, sync::Arc, time::Duration};
 
@@ -18,15 +18,15 @@ use super::{
     Seen,
 };
 
-/// How this server is told, in `/etc/default/tasuki` for example.
+/// Enables slewing. Set in `/etc/default/tasuki`, for example.
 const VARIABLE: &str = "TASUKI_CLOCK";
-/// Between two looks at the servers' clocks.
+/// The interval between measurements.
 const EVERY: Duration = Duration::from_secs(16);
 
-/// Whether this server's clock is to follow the others', as this process was told. It is off until somebody asks.
+/// Whether slewing is enabled for this process. It is off by default.
 ///
 /// # Errors
-/// When the word means nothing.
+/// When the variable has an invalid value.
 pub fn is_asked_for() -> Result<bool, String> {
     match env::var(VARIABLE) {
         Ok(text) => parse(&text),
@@ -40,13 +40,12 @@ fn parse(text: &str) -> Result<bool, String> {
         "" | "off" => Ok(false),
         "follow" => Ok(true),
         other => Err(format!(
-            "{VARIABLE}: {other:?} means nothing; write `follow`, and this server's clock is led to that of another \
-             server while nothing else keeps it right, or `off`"
+            "{VARIABLE}: invalid value {other:?}; write `follow` to slew this server's clock towards another server's while no time service runs, or `off`"
         )),
     }
 }
 
-/// What leads the clock, and how it stands with it.
+/// The task that slews the clock and publishes its status.
 pub struct Following {
     app: App,
     clock: Arc<dyn WallClock>,
@@ -54,7 +53,7 @@ pub struct Following {
 }
 
 impl App {
-    /// With a clock that follows those of the other servers, as long as [`Following::run`] runs.
+    /// Makes the clock follow the other servers while [`Following::run`] runs.
     #[must_use]
     pub fn with_clock(self, clock: Arc<dyn WallClock>) -> (Self, Following) {
         let (told, stands) = watch::channel(Standing::Waits);
@@ -64,7 +63,7 @@ impl App {
 }
 
 impl Following {
-    /// Looks at the clocks again and again.
+    /// Measures and adjusts the clock periodically.
     pub async fn run(self) {
         let (began, mut follower, mut is_led) = (Instant::now(), Follower::default(), false);
         loop {
@@ -78,7 +77,9 @@ impl Following {
             };
             match led {
                 Ok(()) => is_led = standing.step_us() != 0,
-                Err(error) => standing = Standing::Kept(format!("its host: it cannot be led here ({error})")),
+                Err(error) => {
+                    standing = Standing::Kept(format!("its host: it cannot be adjusted here ({error})"))
+                }
             }
             self.say(&standing);
             self.told.send_replace(standing);
@@ -91,7 +92,7 @@ impl Following {
         let keeper = self.app.keeper_beside_us();
         let clock = |(server, seen): (ServerName, Result<Seen, String>)| {
             let Seen { ahead_us, error_us, kept_by, follows, .. } = seen.ok()?;
-            // What this server's own clock does is decided now.
+            // This round decides the state of this server's own clock.
             let (is_kept, follows) = (!kept_by.is_empty() && follows.is_empty(), !follows.is_empty());
             let is_me = server == me;
             Some(Clock { server, ahead_us, error_us, is_kept: is_kept && !is_me, follows: follows && !is_me })
@@ -100,25 +101,26 @@ impl Following {
         Look { me, keeper, clocks }
     }
 
-    /// What has changed, for people.
+    /// Logs changes of state.
     fn say(&self, standing: &Standing) {
         if discriminant(&*self.told.borrow()) == discriminant(standing) {
             return;
         }
         match standing {
-            Standing::Kept(keeper) => tracing::info!("this clock is kept right by {keeper}: it is not led"),
-            Standing::Waits => tracing::info!("this clock is not led: nothing is known well enough to go by"),
-            Standing::Reference => tracing::info!("the other servers' clocks may go by this one"),
-            Standing::Right(server) => tracing::info!("this clock is as that of {server}"),
+            Standing::Kept(keeper) => {
+                tracing::info!("the clock is synchronised by {keeper}; not adjusting it")
+            }
+            Standing::Waits => tracing::info!("not adjusting the clock: no measurement is precise enough"),
+            Standing::Reference => tracing::info!("this clock is the reference for the other servers"),
+            Standing::Right(server) => tracing::info!("the clock is in sync with {server}"),
             Standing::Led(server, by_us) => tracing::info!(
                 by_us,
                 takes = ?standing.takes(),
-                "this clock is led to that of {server}"
+                "slewing the clock towards that of {server}"
             ),
             Standing::Far(server, by_us) => tracing::warn!(
                 by_us,
-                "this clock is too far from that of {server} to be led there: set it once by hand, or have a time \
-                 service do it"
+                "the clock is too far from that of {server} to slew: set it once manually, or run a time service"
             ),
         }
     }

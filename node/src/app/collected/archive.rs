@@ -1,21 +1,21 @@
-//! A `.tar.gz` that is written while its files still come. A header says how long its file is, so a file's packed
-//! content is kept until it has ended; header and content are members of their own in the gzip stream. A log that
-//! grows or shrinks meanwhile is as long as what was read of it.
+//! A streaming `.tar.gz` writer. A tar header contains the file's length, so the compressed content is
+//! buffered until the file ends; header and content are separate gzip members. A log that grows or shrinks
+//! meanwhile has the length that was read.
 
 use std::io::{self, Write};
 
 use flate2::{Compression, write::GzEncoder};
 use tasuki_core::time::WallTime;
 
-/// A file whose packed content is longer goes on in another one: `system.log`, `system.log.2`.
+/// A file with more compressed content is split: `system.log`, `system.log.2`.
 const MOST_KEPT: usize = 16 << 20;
-/// What a header can say of a length.
+/// Keeps a file's length within the header's size field.
 const MOST: u64 = 4 << 30;
 const BLOCK: usize = 512;
-/// What a header has room for; longer names stand before it.
+/// The size of the header's name field. A longer name goes in an entry before the header.
 const NAME: usize = 100;
 
-/// What an archive of this cluster is called.
+/// The file name of a support bundle.
 #[must_use]
 pub fn name_of(cluster: &str, at: WallTime) -> String {
     let cluster: String =
@@ -27,13 +27,13 @@ pub fn name_of(cluster: &str, at: WallTime) -> String {
 /// An archive that is being written.
 pub struct Archive<W> {
     to: W,
-    /// In seconds, as the time of all its files.
+    /// The modification time of all files, in seconds.
     at: u64,
     most_kept: usize,
     open: Option<Open>,
 }
 
-/// The file that comes.
+/// The file being written.
 struct Open {
     name: String,
     part: usize,
@@ -52,17 +52,16 @@ fn packer() -> GzEncoder<Vec<u8>> {
 }
 
 impl<W: Write> Archive<W> {
-    /// Into `to`, with files of this time.
+    /// `at` is the modification time of all files.
     pub fn new(to: W, at: WallTime) -> Self {
         Self { to, at: at.0 / 1000, most_kept: MOST_KEPT, open: None }
     }
 
-    /// Where it goes.
     pub fn writer(&mut self) -> &mut W {
         &mut self.to
     }
 
-    /// Adds to a file in a folder, and begins it if the one before had another name.
+    /// Appends to a file. A name that differs from the previous one begins a new file.
     ///
     /// # Errors
     /// When it cannot be written.
@@ -86,7 +85,7 @@ impl<W: Write> Archive<W> {
         Ok(())
     }
 
-    /// Writes what is left.
+    /// Writes the last file and the end-of-archive marker.
     ///
     /// # Errors
     /// When it cannot be written.
@@ -107,7 +106,7 @@ impl<W: Write> Archive<W> {
         }
         let mut head = packer();
         if name.len() > NAME {
-            // As GNU tar has it, and everybody reads it.
+            // The GNU long name extension, which is widely supported.
             head.write_all(&header("././@LongLink", b'L', name.len() as u64 + 1, self.at))?;
             head.write_all(name.as_bytes())?;
             head.write_all(&[0])?;
@@ -120,7 +119,7 @@ impl<W: Write> Archive<W> {
     }
 }
 
-/// Up to the next whole block.
+/// Padding to the next block boundary.
 fn filling(length: u64) -> Vec<u8> {
     let over = usize::try_from(length % BLOCK as u64).unwrap_or_default();
     vec![0; (BLOCK - over) % BLOCK]
@@ -135,7 +134,7 @@ fn header(name: &str, kind: u8, length: u64, at: u64) -> [u8; BLOCK] {
     put(116, b"0000000\0");
     put(124, format!("{length:011o}\0").as_bytes());
     put(136, format!("{at:011o}\0").as_bytes());
-    // The sum is made with spaces in its own place.
+    // The checksum is computed with spaces in its own field.
     put(148, b"        ");
     put(156, &[kind]);
     put(257, b"ustar  \0");
@@ -144,7 +143,7 @@ fn header(name: &str, kind: u8, length: u64, at: u64) -> [u8; BLOCK] {
     block
 }
 
-/// A name that stays below the folder in which the archive is opened, whoever made it up.
+/// Sanitises an untrusted name, so that it cannot escape the extraction directory.
 fn harmless(name: &str) -> String {
     let parts = name.split('/').filter(|part| !matches!(*part, "" | "." | ".."));
     let parts: Vec<String> = parts.map(|part| part.replace(char::is_control, "_")).collect();
@@ -158,7 +157,7 @@ mod tests {
 
     use super::*;
 
-    /// What `tar` makes of it.
+    /// Extracts the archive with `tar`.
     fn opened(written: &[u8]) -> BTreeMap<String, Vec<u8>> {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("all.tar.gz");
@@ -182,7 +181,7 @@ mod tests {
         files
     }
 
-    /// What cannot be packed.
+    /// Incompressible data.
     fn noise(length: usize) -> Vec<u8> {
         let mut state = 0x9e37_79b9_u32;
         let mut next = || {

@@ -1,4 +1,5 @@
-//! The files of one server: what it knows of the cluster, what its resources printed, and what its machine logged.
+//! One server's files for a support bundle: its view of the cluster, its resources' output and its system
+//! logs.
 
 use std::{path::PathBuf, sync::Arc};
 
@@ -17,16 +18,16 @@ use tasuki_core::{
 use super::Found;
 use crate::app::{App, AppError, Caller, old::answered, registry, replay, secrets};
 
-/// So many of the last rounds of deciding.
+/// The number of recent decision rounds to include.
 const DECISIONS: usize = 200;
-/// So many of the last lines of a resource.
+/// The number of recent output lines to include for each resource.
 const LINES: usize = 100_000;
 
 fn found(file: impl Into<String>, text: impl Into<Vec<u8>>) -> Found {
     Found { file: file.into(), data: text.into() }
 }
 
-/// As JSON, or why there is none.
+/// The value as JSON, or the error as text.
 fn json<T: Serialize>(file: &str, value: Result<T, AppError>) -> Found {
     let text = match value {
         Ok(value) => serde_json::to_string_pretty(&value).unwrap_or_else(|error| error.to_string()),
@@ -36,12 +37,12 @@ fn json<T: Serialize>(file: &str, value: Result<T, AppError>) -> Found {
 }
 
 impl App {
-    /// One after the other, each made when it is its turn.
+    /// Produces the files lazily, in order.
     pub(super) fn files(&self, by: &Caller, since: WallTime) -> BoxStream<'static, Found> {
         let state = self.applied();
         let known = {
             let (app, by, state) = (self.clone(), by.clone(), state.clone());
-            // Without a quorum the server says what it has.
+            // Without quorum, use this server's copy.
             let known = async move { answered(true, app.known(&by, &state)).await.0 };
             stream::once(known).flat_map(stream::iter)
         };
@@ -51,7 +52,7 @@ impl App {
         known.chain(printed).chain(machine).boxed()
     }
 
-    /// What this server knows of the cluster.
+    /// This server's view of the cluster.
     async fn known(&self, by: &Caller, state: &State) -> Vec<Found> {
         let mut files = vec![
             json("state/status", self.cluster_status(by).await),
@@ -81,7 +82,7 @@ impl App {
         }
     }
 
-    /// What the programs of each resource printed here.
+    /// The output of each resource's programs on this server.
     fn printed_by_all(&self, state: &Arc<State>, since: WallTime) -> BoxStream<'static, Found> {
         let Some(resources) = self.resources.clone() else { return stream::empty().boxed() };
         let units = state.groups.iter().filter_map(|(unit, entry)| Some((unit, entry.config.as_ref()?)));

@@ -1,12 +1,11 @@
-//! Takes passwords out of files that come in pieces: one may begin in a piece and end in the next.
+//! Redacts passwords from streamed files. A password may span two chunks.
 
 use super::Found;
 use crate::app::secrets::Secrets;
 
-/// What stands between a file's pieces and whoever reads them.
 pub(super) struct Masking {
     secrets: Secrets,
-    /// The present file, with what of it may be the beginning of a password.
+    /// The current file, with the trailing bytes that may begin a password.
     held: Option<Found>,
 }
 
@@ -15,7 +14,7 @@ impl Masking {
         Self { secrets, held: None }
     }
 
-    /// What can go out once this has come; with `None`, all that is left.
+    /// Returns the data that is safe to send after this chunk. `None` flushes the rest.
     pub(super) fn after(&mut self, next: Option<Found>) -> Vec<Found> {
         let mut out = Vec::new();
         let mut held = self.held.take();
@@ -44,7 +43,7 @@ mod tests {
 
     use super::*;
 
-    /// What goes out, file by file.
+    /// The redacted output, file by file.
     fn masked(secrets: &[&str], pieces: &[(&str, &str)]) -> Vec<(String, String)> {
         let secrets = Secrets::known(secrets.iter().map(|secret| (*secret).to_owned()).collect());
         let mut masking = Masking::new(secrets);

@@ -1,5 +1,4 @@
-//! What every server has to say of the cluster and of itself, for whoever looks into what happened: file by file, as
-//! it comes. Nothing is kept here on the way, and whoever reads slowly is sent slowly.
+//! Streams a support bundle from all servers, file by file, with backpressure. Nothing is stored on the way.
 
 pub mod archive;
 mod files;
@@ -15,50 +14,45 @@ use tokio_stream::wrappers::ReceiverStream;
 use self::masking::Masking;
 use super::{App, AppError, Caller, Kind, Role, joins::addresses_of, secrets::Secrets};
 
-/// The file that says what could not be had of a server.
+/// The file that explains why a server's data is missing.
 pub const MISSING: &str = "missing.txt";
-/// So many pieces wait for whoever reads.
+/// The number of chunks buffered for the reader.
 const AHEAD: usize = 4;
-/// So much of a file goes into one piece.
+/// The maximum chunk size.
 const PIECE: usize = 64 << 10;
-/// A server that sends nothing for so long is given up: the slowest report has ended by then.
+/// The idle timeout for a server; longer than the slowest report takes.
 const SILENCE: Duration = Duration::from_secs(60);
 
-/// A part of a file. One with another name than the piece before begins a new file.
+/// A chunk of a file. A name that differs from the previous chunk's begins a new file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Piece {
-    /// Whose it is.
     pub server: ServerName,
-    /// Its name, with folders.
+    /// The relative path.
     pub file: String,
-    /// What follows in it.
     pub data: Vec<u8>,
 }
 
-/// The same before it is said whose it is.
+/// A chunk that is not yet attributed to a server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Found {
-    /// Its name, with folders.
+    /// The relative path.
     pub file: String,
-    /// What follows in it.
     pub data: Vec<u8>,
 }
 
-/// What is asked for.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Wanted {
-    /// Nothing that was logged before.
+    /// Omit older log entries.
     pub since: WallTime,
-    /// Of these servers only; of all when empty.
+    /// Only these servers; all if empty.
     pub servers: BTreeSet<ServerName>,
-    /// What the server that is asked has, and no other.
+    /// Only the called server.
     pub here: bool,
 }
 
-/// Nobody reads any more.
+/// The reader has disconnected.
 struct Gone;
 
-/// Whoever reads.
 struct Reader(mpsc::Sender<Piece>);
 
 impl Reader {
@@ -66,7 +60,7 @@ impl Reader {
         self.0.send(piece).await.map_err(|_| Gone)
     }
 
-    /// Says what is not there.
+    /// Records why a server's data is missing.
     async fn miss(&self, server: &ServerName, why: &str) -> Result<(), Gone> {
         let data = format!("{why}\n").into_bytes();
         self.take(Piece { server: server.clone(), file: MISSING.to_owned(), data }).await
@@ -88,7 +82,7 @@ impl App {
         let (app, by, reader) = (self.clone(), by.clone(), Reader(to.clone()));
         tokio::spawn(async move {
             tokio::select! {
-                // Programs that still run for it end too.
+                // Dropping the future also ends the programs that it started.
                 () = to.closed() => {}
                 _read_or_gone = app.collect(&by, &state, &wanted, &reader) => {}
             }
@@ -117,7 +111,7 @@ impl App {
             } else if entry.presence.is_none() {
                 reader.miss(server, "it has not joined yet").await?;
             } else if let Err(why) = self.collect_there(by, state, server, wanted.since, reader).await? {
-                reader.miss(server, &format!("what {server} has is missing, or not whole: {why}")).await?;
+                reader.miss(server, &format!("the data of {server} is missing or incomplete: {why}")).await?;
             }
         }
         Ok(())
@@ -140,7 +134,7 @@ impl App {
             };
         loop {
             match timeout(SILENCE, pieces.next()).await {
-                // Whatever it says of itself: a server fills no folder but its own.
+                // Ignore the name that the peer sent: a server may write only to its own directory.
                 Ok(Some(Ok(piece))) => reader.take(Piece { server: server.clone(), ..piece }).await?,
                 Ok(Some(Err(why))) => return Ok(Err(why)),
                 Ok(None) => return Ok(Ok(())),
@@ -165,7 +159,7 @@ impl App {
             let found = files.next().await;
             let is_last = found.is_none();
             for Found { file, data } in masking.after(found) {
-                // An empty file is a file too.
+                // An empty file still needs one chunk.
                 let pieces = data.chunks(PIECE).map(<[u8]>::to_vec).chain(data.is_empty().then(Vec::new));
                 for data in pieces {
                     reader.take(Piece { server: me.clone(), file: file.clone(), data }).await?;

@@ -1,4 +1,5 @@
-//! The configuration as its operator wrote it, and what a file from before would undo.
+//! Preserves the operator's text of the configuration, and refuses a stale file that would undo later
+//! changes.
 
 use std::collections::BTreeSet;
 
@@ -12,33 +13,34 @@ use tasuki_core::{
 
 use crate::app::{AppError, Caller, Role, difference::unified, error::Exit, secrets, versions::difference};
 
-/// Lines of a difference that an error shows; `tasuki config diff` shows all.
+/// The number of diff lines in an error; `tasuki config diff` shows all.
 const MOST_LINES: usize = 40;
-/// The same in bytes: errors travel in headers.
+/// The same limit in bytes, because errors are sent in gRPC headers.
 const MOST_BYTES: usize = 2000;
 
 const WRITTEN_ANEW: &str =
     "# Written anew by Tasuki: a command has changed more than it could change in the file that was here.";
 
-/// How a configuration came to be.
+/// The source of a new configuration.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::app) enum Wanted<'a> {
     /// An operator's file, with its text.
     File(&'a str),
-    /// A change of the present one.
+    /// An edit of the current one.
     Edit,
-    /// The same, with which a server leaves for good.
+    /// An edit that removes a server permanently.
     Without(&'a ServerName),
-    /// The file of a backup, with what else was wanted then.
+    /// A backup's file, with the rest of its desired state.
     Again(&'a str, &'a Wishes),
 }
 
 impl Wanted<'_> {
-    /// The command that makes it the cluster's, with the operator's text where all members read that.
+    /// The command that applies the configuration. It includes the operator's text if the feature level
+    /// allows.
     pub(in crate::app) fn command(self, state: &State, config: &ClusterConfig) -> Command {
         let text = (state.level() >= Level::ROLES).then(|| self.text(state, config));
         let mut config = config.clone();
-        // Members of before that level would forget it.
+        // Members below this feature level would drop the setting.
         config.settings.timing.automatic &= state.level() >= Level::KNOB || state.is_soon_at(Level::KNOB);
         match (self, text) {
             (Self::Again(_, wishes), text) => {
@@ -58,7 +60,7 @@ impl Wanted<'_> {
             }
             Self::Edit | Self::Without(_) => None,
         };
-        // What only says the same as the writer's words takes nobody's comments away.
+        // A file that equals the generated text does not replace the stored comments.
         let text = own.or_else(|| {
             let last = state.versions.back()?;
             let text = last.text.as_deref().filter(|text| !text.is_empty())?;
@@ -68,8 +70,8 @@ impl Wanted<'_> {
     }
 }
 
-/// The present configuration as a file. Only administrators see what its operator wrote: there may be secrets in
-/// comments too.
+/// The current configuration as a file. Only administrators see the operator's text, because comments may
+/// contain secrets.
 pub(super) fn shown(state: &State, by: &Caller, config: &ClusterConfig) -> String {
     let written = || to_toml(&secrets::shown_to(by, config));
     let (Some(last), Some(lineage)) = (state.versions.back(), &state.lineage) else { return written() };
@@ -78,8 +80,8 @@ pub(super) fn shown(state: &State, by: &Caller, config: &ClusterConfig) -> Strin
     Origin { revision: last.revision, lineage: lineage.clone() }.mark(&text)
 }
 
-/// Refuses a file that comes from an earlier configuration and would undo what has changed since. Answers what
-/// that was read from (R12): nothing for a file that does not say where it comes from.
+/// Refuses a file that is based on an earlier revision and would undo later changes. Returns the revisions
+/// read (R12); none for a file without a revision line.
 pub(super) fn undoes_nothing(
     state: &State,
     text: &str,
@@ -104,11 +106,10 @@ pub(super) fn undoes_nothing(
         return Err(AppError::Coded {
             code: "TSK-1728".to_owned(),
             message: format!(
-                "the file comes from {from}, whose configuration is not kept: nobody can tell what it would undo"
+                "the file is based on {from}, which is no longer kept, so it may undo later changes"
             ),
             remedy:
-                "start from `tasuki config show`, or take the line `# Revision …` out of the file to push it \
-                     as it is"
+                "start from `tasuki config show`, or remove the `# Revision …` line from the file to push it as it is"
                     .to_owned(),
             exit: Exit::Refused,
         });
@@ -120,7 +121,7 @@ pub(super) fn undoes_nothing(
         .map(|version| version.author.to_string())
         .collect();
     who.dedup();
-    // In the operators' own words, where both are kept: that is how it stands in the file.
+    // Compare the operators' texts if both are stored, so that the diff matches the file.
     let diff = match (words(base), words(now)) {
         ("", _) | (_, "") => difference(&base.config, &now.config, &from, "now"),
         (old, new) => unified(old, new, &from, "now"),
@@ -128,20 +129,19 @@ pub(super) fn undoes_nothing(
     Err(AppError::Coded {
         code: "TSK-1728".to_owned(),
         message: format!(
-            "the file comes from {from}, and would undo what {} changed since:\n{}",
+            "the file is based on {from}, and would undo what {} changed since:\n{}",
             who.join(", "),
             beginning(&diff)
         ),
         remedy: format!(
-            "make these changes in the file too, and write {} for {} in its line `# Revision …`; or take that line \
-             out to push the file as it is",
+            "make these changes in the file too, and write {} instead of {} in its `# Revision …` line; or remove that line to push the file as it is",
             now.revision, origin.revision
         ),
         exit: Exit::Refused,
     })
 }
 
-/// Whether something that differs between the first two is not in the third as it is in the second.
+/// Whether `mine` lacks a change that was made between `base` and `now`.
 fn undone(base: &Value, now: &Value, mine: &Value) -> bool {
     if base == now || mine == now {
         return false;
@@ -152,12 +152,12 @@ fn undone(base: &Value, now: &Value, mine: &Value) -> bool {
     old.keys().chain(new.keys()).any(|key| undone(&of(old, key), &of(new, key), &of(own, key)))
 }
 
-/// What the operator wrote; nothing where that is not kept.
+/// The operator's text; empty if it is not stored.
 fn words(version: &ConfigVersion) -> &str {
     version.text.as_deref().unwrap_or_default()
 }
 
-/// Whether a comment that came between the first two is missing in the third.
+/// Whether `mine` lacks a comment that was added between `base` and `now`.
 fn silenced(base: &str, now: &str, mine: &str) -> bool {
     fn comments(text: &str) -> BTreeSet<&str> {
         text.lines().map(str::trim).filter(|line| line.starts_with('#') && *line != WRITTEN_ANEW).collect()

@@ -1,11 +1,11 @@
-//! What is added, from words and from a part of a file.
+//! Builds a new resource, type or pool from arguments and a TOML fragment.
 
 use tasuki_config::{ConfigErrors, Kind};
 use tasuki_core::config::ClusterConfig;
 
 use crate::app::AppError;
 
-/// What is added: a name, attributes as text, and perhaps more keys as TOML.
+/// A new object: a name, attributes as text, and optionally more keys as TOML.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NewObject {
     /// Its name; empty when the text gives it.
@@ -19,32 +19,29 @@ pub struct NewObject {
 /// An attribute that a new type adds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewAttribute {
-    /// Its name.
     pub name: String,
-    /// What its values are, as a word.
+    /// The name of its value type.
     pub kind: String,
     /// Its value where a resource gives none.
     pub default: Option<String>,
     /// A resource must give it.
     pub required: bool,
-    /// The least value.
     pub min: Option<String>,
-    /// The greatest value.
     pub max: Option<String>,
 }
 
-/// An addition, ready to be made.
+/// A validated addition.
 pub(super) struct Addition<'a> {
     kind: Kind,
     new: &'a NewObject,
-    /// Keys that are said beside its name and its attributes.
+    /// Keys other than the name and the attributes.
     keys: Vec<(String, String)>,
-    /// Its section as TOML, when a file gives a part of it.
+    /// Its section as TOML, if a fragment was given.
     snippet: Option<String>,
 }
 
 impl Addition<'_> {
-    /// The configuration with it.
+    /// Returns the configuration with the object added.
     pub(super) fn apply(&self, config: &ClusterConfig) -> Result<ClusterConfig, ConfigErrors> {
         let Self { kind, new, keys, snippet } = self;
         let attributes = || keys.iter().chain(&new.attributes).cloned().collect::<Vec<_>>();
@@ -60,7 +57,7 @@ impl Addition<'_> {
 }
 
 impl NewObject {
-    /// Words alone are read by their attributes; with a file, or `lines` of TOML, it is a section.
+    /// Plain arguments are parsed as attributes. With a file, or `lines` of TOML, builds a section.
     pub(super) fn addition(
         &self,
         kind: Kind,
@@ -90,7 +87,9 @@ impl NewObject {
                 None => snippet.push_str(&format!("{key} = {}\n", quoted(value))),
                 Some(said) if said == quoted(value) => {}
                 Some(said) => {
-                    return Err(AppError::Invalid(format!("the file says {key} = {said}, you say {value}")));
+                    return Err(AppError::Invalid(format!(
+                        "the file has {key} = {said}, but the argument is {value}"
+                    )));
                 }
             }
         }
@@ -103,7 +102,7 @@ impl NewObject {
     }
 }
 
-/// What stands below the heading, which may be left out.
+/// The text below the heading, which is optional.
 fn body_of<'a>(text: &'a str, heading: &str) -> Result<&'a str, AppError> {
     let is_heading = |line: &&str| line.trim() == heading;
     let wrong = || AppError::Invalid(format!("the file must have the keys of one {heading} section"));
@@ -122,7 +121,7 @@ fn body_of<'a>(text: &'a str, heading: &str) -> Result<&'a str, AppError> {
     }
 }
 
-/// The value of a key that a text gives by itself, above its first table.
+/// The value of a top-level key, before the first table.
 fn own_line<'a>(text: &'a str, key: &str) -> Option<&'a str> {
     let above = text.lines().take_while(|line| !line.trim_start().starts_with('['));
     above
@@ -132,10 +131,10 @@ fn own_line<'a>(text: &'a str, key: &str) -> Option<&'a str> {
 }
 
 impl NewAttribute {
-    /// As the `[[type]]` section has it.
+    /// The attribute as a line of a `[[type]]` section.
     pub(super) fn line(&self) -> String {
         let value = |text: &str| match self.kind.as_str() {
-            // What is no number is quoted, so that the check can say what is wrong with it.
+            // Quote an invalid number, so that validation can report it.
             "integer" if text.parse::<i64>().is_ok() => text.to_owned(),
             "boolean" if text == "true" || text == "false" => text.to_owned(),
             _ => quoted(text),
@@ -183,7 +182,7 @@ mod tests {
         assert_eq!(made(""), head);
         assert_eq!(made("load = 3"), format!("{head}load = 3\n"));
         assert_eq!(made("# ours\n[[resource]]\nload = 3\n"), format!("{head}load = 3\n"));
-        // What the file says again is not said twice.
+        // A key that the file repeats is written once.
         let twice = made("type = \"exec\"\nload = 3\n");
         assert_eq!(twice, "[[resource]]\nname = \"db\"\ntype = \"exec\"\nload = 3\n");
     }

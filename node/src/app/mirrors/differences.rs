@@ -1,5 +1,5 @@
-//! What differs between the copies of a disk, per side: places, and files where that is known. Meant for
-//! copies that have gone apart, before somebody decides whose data is lost.
+//! Lists the extents, and if possible the files, that differ between the replicas of a disk. After a split
+//! brain, this helps an operator choose which side to discard.
 
 use std::path::{Path, PathBuf};
 
@@ -13,32 +13,30 @@ use tasuki_core::{
 use super::{disks, failed, place_of};
 use crate::app::{App, AppError, Caller, Role};
 
-/// So many places are named.
+/// The maximum number of extents listed.
 const PLACES: usize = 1000;
 
-/// What one copy has and another one may lack.
+/// Data that one replica has and another may lack.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Difference {
-    /// Whose copy has it.
+    /// The server that has the data.
     pub server: ServerName,
-    /// Whose copy lacks it; nobody's when the server could not be asked.
+    /// The server that lacks it; `None` if `server` could not be queried.
     pub lacks: Option<ServerName>,
-    /// How much, in bytes.
     pub bytes: u64,
-    /// Where: offsets and lengths in bytes, the first thousand.
+    /// The first thousand extents: offsets and lengths in bytes.
     pub places: Vec<(u64, u64)>,
-    /// How many places there are.
+    /// The total number of extents.
     pub places_in_all: u64,
-    /// The file system, where files were looked for.
+    /// The file system type, if files were searched for.
     pub filesystem: String,
-    /// The files that have something there, by their paths in the file system.
+    /// The files with data in those extents, by path in the file system.
     pub files: Vec<String>,
-    /// What has to be said besides.
     pub note: String,
 }
 
 impl Difference {
-    /// Of a server that did not say.
+    /// The entry for a server that did not respond.
     #[must_use]
     pub fn unknown(server: ServerName, note: String) -> Self {
         let (places, files, filesystem) = (Vec::new(), Vec::new(), String::new());
@@ -46,41 +44,39 @@ impl Difference {
     }
 }
 
-/// Files that were found.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FilesFound {
-    /// By their paths in the file system, in order.
+    /// Sorted paths in the file system.
     pub files: Vec<String>,
-    /// What was not looked at, or why nothing was found.
+    /// What was skipped, or why nothing was found.
     pub note: String,
 }
 
-/// Where to look for files.
+/// A search for the files that occupy some extents.
 #[derive(Clone, Debug)]
 pub struct Look {
     /// The data area.
     pub data: PathBuf,
     /// The name of its file system.
     pub filesystem: String,
-    /// Where it is mounted, if it is: what it keeps back is written out first.
+    /// The mount point, if mounted. Cached writes are flushed first.
     pub mounted: Option<PathBuf>,
     /// Offsets and lengths in bytes.
     pub places: Vec<(u64, u64)>,
 }
 
-/// Finds the files that have something in some places of a disk.
+/// Maps extents of a disk to files.
 #[async_trait]
 pub trait FileFinder: Send + Sync + 'static {
-    /// Only reads the disk; `scratch` is a folder for what it needs meanwhile.
+    /// Only reads the disk. `scratch` is a directory for temporary files.
     async fn find(&self, look: Look, scratch: &Path) -> FilesFound;
 }
 
 impl App {
-    /// What each copy of a disk has that another one may lack, as the servers say; with `here` only this
-    /// server's.
+    /// The data that each replica has and another may lack; with `here`, only this server's.
     ///
     /// # Errors
-    /// Not allowed, no such disk, or the copy here is not open.
+    /// Not allowed, no such disk, or the local replica is not open.
     pub async fn mirror_differences(
         &self,
         by: &Caller,
@@ -103,7 +99,7 @@ impl App {
                     self.fleet.mirror_differences_there(server, &addresses, port, by, volume).await
                 };
                 said.unwrap_or_else(|error| {
-                    vec![Difference::unknown(server.clone(), format!("it could not be asked: {error}"))]
+                    vec![Difference::unknown(server.clone(), format!("it could not be queried: {error}"))]
                 })
             }
         });

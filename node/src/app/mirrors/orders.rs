@@ -1,4 +1,4 @@
-//! What operators ask of mirrored disks.
+//! Operators' requests for mirrored disks: rebuild, verify, resize, create and force.
 
 use serde::{Deserialize, Serialize};
 use tasuki_actors::ohas::mirrors::MirrorError;
@@ -12,58 +12,58 @@ use tasuki_core::{
 use super::{CopyHere, coded, disk_of, failed, place_of};
 use crate::app::{App, AppError, Caller, Role, config::Push, error::Exit};
 
-/// What has to be typed before data may be lost.
+/// The phrase that confirms possible data loss.
 pub const CONFIRM: &str = "may lose data";
 
-/// An order to the data path.
+/// A request to the data path.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Order {
-    /// Bring copies up to date.
+    /// Brings replicas up to date.
     Rebuild {
         /// Only this server's.
         server: Option<ServerName>,
-        /// All of it, and not only what differs.
+        /// Copy everything, not only the differences.
         full: bool,
-        /// Also over data that only that copy has.
+        /// Also overwrite data that only that replica has.
         discard: bool,
     },
-    /// Compare the copies.
+    /// Compares the replicas.
     Verify {
         /// Only with this server's.
         server: Option<ServerName>,
-        /// What differs is copied.
+        /// Resync the differences.
         repair: bool,
     },
-    /// End what is under way.
+    /// Cancels a running rebuild or verification.
     Stop,
-    /// Let a resync rest.
+    /// Pauses a resync.
     Pause,
-    /// Let it go on.
+    /// Resumes a resync.
     Resume,
-    /// As large as the data areas allow now.
+    /// Grows the volume to the size that the data areas allow.
     Resize,
-    /// To the server of a copy, whoever has the disk open: what is under the copy had failed, and is in
-    /// order again.
+    /// Puts a replica back in use after its failed disk was repaired. Goes to the replica's server, not to
+    /// the primary.
     Mend,
 }
 
-/// What came of an order.
+/// The result of a request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OrderDone {
-    /// Who does it.
+    /// The server that carries it out.
     pub server: ServerName,
-    /// The copies that it is about.
+    /// The affected replicas.
     pub copies: Vec<ServerName>,
-    /// The size now, in bytes; of a resize only.
+    /// The new size in bytes, after a resize only.
     pub size: u64,
 }
 
 impl App {
-    /// Has the server that has the disk open carry out an order; with `here` only this one.
+    /// Forwards a request to the primary; with `here`, fails unless that is this server.
     ///
     /// # Errors
-    /// Not allowed, no such disk, nobody has it open, or why the server does not do it.
+    /// Not allowed, no such disk, it is not open, or the server's refusal.
     pub async fn mirror_order(
         &self,
         by: &Caller,
@@ -84,9 +84,9 @@ impl App {
             return self.order_here(by, &state, volume, &group, order, owner).await;
         }
         if here {
-            let remedy = "`tasuki mirror status` shows who has it open now; try again";
+            let remedy = "`tasuki mirror status` shows which server has it open now; try again";
             return Err(cannot(
-                format!("{owner} has {volume} open, and was asked through another server"),
+                format!("{owner} has {volume} open, but the request was forwarded to a different server"),
                 remedy,
             ));
         }
@@ -97,14 +97,14 @@ impl App {
     async fn mend_here(&self, volume: &VolumeName) -> Result<OrderDone, AppError> {
         let server = self.node.status().server;
         let Some(mirrors) = &self.mirrors else {
-            let why = format!("{server} keeps no copy of {volume}");
-            return Err(cannot(why, "`tasuki mirror status` shows who does"));
+            let why = format!("{server} has no replica of {volume}");
+            return Err(cannot(why, "`tasuki mirror status` shows the servers that have one"));
         };
         mirrors.mend(volume).await.map_err(failed)?;
         Ok(OrderDone { copies: vec![server.clone()], server, size: 0 })
     }
 
-    /// Who has a copy whose disk has failed puts it to use again, before everything is copied to it.
+    /// Puts a replica with a failed disk back in use before its full resync.
     async fn mend_failed(
         &self,
         by: &Caller,
@@ -131,7 +131,10 @@ impl App {
         me: ServerName,
     ) -> Result<OrderDone, AppError> {
         let mirrors = self.mirrors.as_ref().ok_or_else(|| {
-            cannot(format!("this server keeps no copy of {volume}"), "`tasuki mirror status` shows who does")
+            cannot(
+                format!("this server has no replica of {volume}"),
+                "`tasuki mirror status` shows the servers that have one",
+            )
         })?;
         let good = state.volumes.get(volume).map(|item| item.value.good.clone()).unwrap_or_default();
         let peers = || group.servers.iter().filter(|server| **server != me);
@@ -139,8 +142,8 @@ impl App {
             match only {
                 Some(server) if peers().any(|peer| peer == server) => Ok(vec![server.clone()]),
                 Some(server) => Err(cannot(
-                    format!("{server} keeps no other copy of {volume} than the one that is open"),
-                    "`tasuki mirror status` shows the servers with copies",
+                    format!("{server} has no secondary replica of {volume}"),
+                    "`tasuki mirror status` shows the servers with replicas",
                 )),
                 None => Ok(peers().cloned().collect()),
             }
@@ -162,11 +165,10 @@ impl App {
                     return Err(coded(
                         "TSK-1805",
                         format!(
-                            "the copies of {volume} here and on {copy} each have data that the other lacks"
+                            "split brain: the replicas of {volume} here and on {copy} each have data that the other lacks"
                         ),
                         &format!(
-                            "`tasuki mirror differences {volume}` says what; then --discard {copy} copies over \
-                             what only {copy} has, after saving it aside there"
+                            "`tasuki mirror differences {volume}` lists the differences; --discard {copy} then overwrites the data that only {copy} has, after saving it there"
                         ),
                         Exit::Refused,
                     ));
@@ -185,8 +187,9 @@ impl App {
                 let mut copies = chosen(server.as_ref())?;
                 copies.retain(|copy| good.contains(copy));
                 let Some(peer) = copies.first().cloned() else {
-                    let why = format!("no other copy of {volume} is up to date: there is nothing to compare");
-                    return Err(cannot(why, "let the resync end first, or see `tasuki mirror rebuild`"));
+                    let why =
+                        format!("no other replica of {volume} is up to date: there is nothing to compare");
+                    return Err(cannot(why, "wait for the resync to finish, or see `tasuki mirror rebuild`"));
                 };
                 mirrors.verify(volume, &peer, repair).map_err(failed)?;
                 done.copies = vec![peer];
@@ -203,7 +206,7 @@ impl App {
     /// Adds a mirrored disk to a group.
     ///
     /// # Errors
-    /// Not allowed, mistakes, a server's refusal, no quorum.
+    /// Not allowed, invalid values, a server's refusal, no quorum.
     pub async fn mirror_create(
         &self,
         by: &Caller,
@@ -221,10 +224,11 @@ impl App {
         .await
     }
 
-    /// Lets a copy be the good one, whatever the others have: an operator's word, kept in the history.
+    /// Declares a replica up to date, whatever the others contain. The history records the operator's
+    /// decision.
     ///
     /// # Errors
-    /// Not allowed, not confirmed, no such disk or copy, open somewhere, no quorum.
+    /// Not allowed, not confirmed, no such disk or replica, the volume is open, no quorum.
     pub async fn mirror_force(
         &self,
         by: &Caller,
@@ -236,14 +240,14 @@ impl App {
         let state = self.node.read().await?;
         let (_, group) = disk_of(&state, volume)?;
         if !group.servers.contains(server) {
-            let remedy = "`tasuki mirror status` shows the servers with copies";
-            return Err(cannot(format!("{server} keeps no copy of {volume}"), remedy));
+            let remedy = "`tasuki mirror status` shows the servers with replicas";
+            return Err(cannot(format!("{server} has no replica of {volume}"), remedy));
         }
         if confirm != CONFIRM {
             return Err(coded(
                 "TSK-1816",
-                format!("going on from the copy on {server} may lose what was acknowledged since"),
-                &format!("if you mean it, say --confirm \"{CONFIRM}\""),
+                format!("continuing from the replica on {server} may lose acknowledged writes"),
+                &format!("to proceed, add --confirm \"{CONFIRM}\""),
                 Exit::Refused,
             ));
         }
@@ -261,7 +265,7 @@ fn cannot(message: String, remedy: &str) -> AppError {
     coded("TSK-1818", message, remedy, Exit::Refused)
 }
 
-/// Nobody could carry out an order.
+/// The error for a volume without a primary.
 pub(crate) fn not_open(volume: &VolumeName, group: &GroupName) -> AppError {
     cannot(
         format!("no server has {volume} open"),
@@ -269,12 +273,12 @@ pub(crate) fn not_open(volume: &VolumeName, group: &GroupName) -> AppError {
     )
 }
 
-/// There is nothing to bring up to date.
+/// The error for a rebuild of replicas that are in sync.
 pub(crate) fn alike(volume: &VolumeName) -> AppError {
     coded(
         "TSK-1817",
-        format!("the copies of {volume} do not differ"),
-        "nothing needs to be done; --full copies everything all the same",
+        format!("the replicas of {volume} do not differ"),
+        "nothing needs to be done; --full copies everything anyway",
         Exit::Refused,
     )
 }

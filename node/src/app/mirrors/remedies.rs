@@ -1,4 +1,4 @@
-//! What to do about a copy that is not open, in a sentence: the pages of `docs/errors` say more.
+//! One-line remedies for a replica that cannot be opened. `docs/errors` has the details.
 
 /// The remedy for a problem whose text begins with its code.
 #[must_use]
@@ -6,30 +6,30 @@ pub fn remedy(problem: &str) -> Option<&'static str> {
     let code = problem.get(..8)?;
     Some(match code {
         "TSK-1807" => {
-            "replace the disk or put it in order, then `tasuki mirror rebuild`: all of it is compared, and copied \
-             where it differs"
+            "replace the disk or repair it, then run `tasuki mirror rebuild`, which compares everything and copies the differences"
         }
         "TSK-1820" => {
-            "look after the disk, or correct the path with `tasuki resource modify`; it is tried again by itself"
+            "check the disk, or correct the path with `tasuki resource modify`; it is retried automatically"
         }
-        "TSK-1821" => "unmount it, or end who uses it; it is tried again by itself",
+        "TSK-1821" => "unmount it, or stop the processes that use it; it is retried automatically",
         "TSK-1822" => {
-            "check the path; if nobody needs that copy, write zeroes over the area's first 10 MB: it is made anew"
+            "check the path; if that replica is not needed, zero the area's first 10 MB to have it recreated"
         }
-        "TSK-1823" => "check the path; if nobody needs what is there, write zeroes over its first 10 MB",
+        "TSK-1823" => "check the path; if its content is not needed, zero its first 10 MB",
         "TSK-1824" => {
-            "where another copy is good: write zeroes over the first 10 MB of the management area, and \
-             everything is copied from there; where this one is the last: `docs/errors/TSK-1824.md`"
+            "if another replica is up to date, zero the first 10 MB of the metadata area to start a full resync; if this is the last one, see `docs/errors/TSK-1824.md`"
         }
         "TSK-1825" => "install the newer version of Tasuki here too",
-        "TSK-1826" => "make both data areas equally large, or correct `size`",
-        "TSK-1827" => "check the path; `docs/errors/TSK-1827.md` says how to go on without what it held",
-        "TSK-1828" => "make space; it is tried again by itself",
-        "TSK-1829" => "use a partition or file of its own",
-        "TSK-1862" => {
-            "look after the other server's disk; a `peer_timeout` other than `0s` goes on without it"
+        "TSK-1826" => "make both data areas the same size, or correct `size`",
+        "TSK-1827" => {
+            "check the path; `docs/errors/TSK-1827.md` explains how to continue without its former content"
         }
-        "TSK-1861" => "end the program that listens there, or give the disk another `port`",
+        "TSK-1828" => "free some space; it is retried automatically",
+        "TSK-1829" => "use a dedicated partition or file",
+        "TSK-1862" => {
+            "check the other server's disk; with a `peer_timeout` other than `0s`, writes continue without it"
+        }
+        "TSK-1861" => "stop the program that listens on that port, or give the disk another `port`",
         _ => return None,
     })
 }

@@ -1,4 +1,4 @@
-//! What several servers say of one disk, as one answer.
+//! Tests of how the servers' reports on one disk are merged.
 
 #![allow(clippy::unwrap_used)]
 
