@@ -1,5 +1,5 @@
-//! Client programs of others, for what only those can ask. What nobody may see, such as a password, they are told by
-//! way of their input.
+//! Runs third-party client programs, for protocols that no probe speaks itself. Secrets such as passwords go
+//! to their standard input, where other users cannot see them.
 
 use std::{
     ffi::OsString,
@@ -13,32 +13,32 @@ use tasuki_core::monitor::LookError;
 
 use crate::places::Places;
 
-/// No more of what one prints is read.
+/// Maximum bytes of output that are read.
 const MOST: u64 = 1 << 16;
-/// One is killed so long after its time: it is told by then that it took too long.
+/// A client is killed this long after its timeout, which has been reported by then.
 const GRACE: Duration = Duration::from_secs(1);
 
-/// One call of a program.
+/// One invocation of a client program.
 pub(crate) struct Client {
     /// A name, or a path.
     pub(crate) program: PathBuf,
-    /// Where it comes from, for who does not have it.
+    /// The package that provides it, for the message when it is missing.
     pub(crate) package: &'static str,
     pub(crate) arguments: Vec<String>,
     pub(crate) environment: Vec<(&'static str, OsString)>,
-    /// What it reads.
+    /// Its standard input.
     pub(crate) input: String,
 }
 
-/// How it ended.
+/// A client's exit status and output.
 pub(crate) struct Ended {
     pub(crate) well: bool,
-    /// What it printed.
+    /// Its standard output.
     pub(crate) said: String,
 }
 
 impl Client {
-    /// Runs it to its end. `what` is told when that takes too long, and is waited for once.
+    /// Runs it to completion. `what` names it in the timeout message, and is its key in [`Places`].
     pub(crate) async fn run(self, what: &str, places: &Places, limit: Duration) -> Result<Ended, LookError> {
         let name = self.program.display().to_string();
         places
@@ -47,7 +47,7 @@ impl Client {
             .map_err(|why| LookError::NotRun(format!("{name} cannot be run: {why}")))
     }
 
-    /// Another program ends it with all that it has started, also when nobody is left who could.
+    /// Runs it under `timeout`, which kills it and its children even if this process has died.
     fn end_to_end(self, limit: Duration) -> Result<Ended, String> {
         let mut command = Command::new("timeout");
         command.args(["--signal=KILL", &format!("{}s", limit.as_secs_f64())]).arg(&self.program);
@@ -64,7 +64,9 @@ impl Client {
         }
         let ended = child.wait().map_err(failed)?;
         match ended.code() {
-            Some(126 | 127) if said.is_empty() => Err(format!("it is not there (package {})", self.package)),
+            Some(126 | 127) if said.is_empty() => {
+                Err(format!("it is not installed (package {})", self.package))
+            }
             _ => Ok(Ended { well: ended.success(), said: String::from_utf8_lossy(&said).into_owned() }),
         }
     }
@@ -96,7 +98,7 @@ mod tests {
         let endless = run("sh", "exec yes", LIMIT, &places).await.unwrap();
         assert_eq!(endless.said.len() as u64, MOST);
         let Err(why) = run("/nowhere/sh", "", LIMIT, &places).await else { panic!("it is not there") };
-        assert_eq!(why.to_string(), "/nowhere/sh cannot be run: it is not there (package dash)");
+        assert_eq!(why.to_string(), "/nowhere/sh cannot be run: it is not installed (package dash)");
     }
 
     #[tokio::test]
@@ -105,7 +107,7 @@ mod tests {
         let script = "sleep 1000 & wait";
         let Err(why) = run("sh", script, SHORT, &places).await else { panic!("it does not end by itself") };
         assert_eq!(why.to_string(), format!("{script} took longer than {SHORT:?}"));
-        // The output is open as long as anything of it runs, and its place is taken.
+        // The pipe stays open, and the slot taken, while any of its processes runs.
         assert_eq!(places.count(), 1);
         let began = std::time::Instant::now();
         while places.count() > 0 {

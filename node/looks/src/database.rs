@@ -1,4 +1,4 @@
-//! What monitors of databases share: who logs in, and what is asked then.
+//! Shared by the database probes: their keys, the credentials and the query.
 
 use tasuki_core::{
     config::TypedConfig,
@@ -13,9 +13,9 @@ use crate::{
     talk::{self, ADDRESS, CA, HOST, Ports, Server, TLS, Talk, port},
 };
 
-/// Who asks where nobody is to log in.
+/// The user name that is sent when no `user` is configured.
 pub(crate) const NOBODY: &str = "tasuki";
-/// More of an answer to a query is not waited for.
+/// Bytes of a query's result after which the probe succeeds without reading the rest.
 pub(crate) const ENOUGH: usize = 1 << 19;
 
 pub(crate) const fn keys(ports: &'static str) -> [BuiltIn; 9] {
@@ -25,11 +25,11 @@ pub(crate) const fn keys(ports: &'static str) -> [BuiltIn; 9] {
         key(
             "user",
             TEXT,
-            "Who logs in. Without one, the server has to answer a log-in, and may refuse it and note that.",
+            "The user to log in as. Without one, the server only has to respond; it may refuse and log the login.",
         ),
         PASSWORD_FILE,
         key("database", TEXT, "The database to log in to, if not the user's own."),
-        key("query", TEXT, "What is asked; it has to be answered without an error, and nothing is compared."),
+        key("query", TEXT, "A query that must complete without an error. Its result is not checked."),
         TLS,
         HOST,
         CA,
@@ -41,18 +41,18 @@ pub(crate) fn check(given: &TypedConfig, ports: Ports) -> Result<(), Fault> {
     for key in ["user", "password_file", "database", "query"] {
         let text = given.text(key);
         if text.contains('\0') {
-            let why = "has a character in it that ends texts".to_owned();
+            let why = "contains a NUL character".to_owned();
             return Err(Fault { key, why, expected: "text without `\\u0000`" });
         }
         if !text.is_empty() && given.text("user").is_empty() {
-            let why = "is for who logs in: there is no `user`".to_owned();
+            let why = "is never used: there is no `user`".to_owned();
             return Err(Fault { key, why, expected: "`user = \"…\"` as well" });
         }
     }
     Ok(())
 }
 
-/// Talks with the server in its own protocol.
+/// Connects, and runs the database's protocol in `converse`.
 pub(crate) async fn look<T: Future<Output = Result<(), LookError>>>(
     order: &LookOrder,
     places: &Places,
@@ -62,7 +62,7 @@ pub(crate) async fn look<T: Future<Output = Result<(), LookError>>>(
     talk::with(order, places, ports, |talk| converse(talk, Login::of(&order.what))).await
 }
 
-/// Who logs in, and what is asked then. Not to be printed.
+/// Credentials and query. Holds the password: never print it.
 pub(crate) struct Login {
     pub(crate) user: String,
     pub(crate) password: Vec<u8>,
@@ -71,7 +71,7 @@ pub(crate) struct Login {
 }
 
 impl Login {
-    /// Nobody, where no user is configured.
+    /// `None` if no user is configured.
     pub(crate) fn of(given: &TypedConfig) -> Option<Self> {
         let text = |key| given.text(key).to_owned();
         let password = text("password").into_bytes();

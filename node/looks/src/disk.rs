@@ -1,4 +1,4 @@
-//! `disk`: whether a disk answers, past everything that remembers what it said before.
+//! The `disk` probe: checks that a disk responds, bypassing the page cache.
 
 use std::{
     collections::hash_map::RandomState,
@@ -24,19 +24,18 @@ use crate::{
 
 pub(crate) const LOOK: Look = Look {
     name: "disk",
-    doc: "a disk answers; one that hangs is waited for once, and not asked again before it is back",
+    doc: "a disk responds; while a request hangs, no further one is sent",
     keys: &[
         BuiltIn {
             required: true,
-            ..key("device", AttributeKind::Path, "The disk, or a file on what is to be looked at.")
+            ..key("device", AttributeKind::Path, "The block device, or a file on the file system to check.")
         },
         BuiltIn {
             default: Preset::Text(READ),
             ..key(
                 "method",
                 AttributeKind::Word(&[READ, READY]),
-                "Whether 4 KiB are read, past the cache and at another place each time, or a SCSI disk is asked \
-                 whether it is ready",
+                "Whether to read 4 KiB at a random offset, bypassing the cache, or to send SCSI TEST UNIT READY",
             )
         },
     ],
@@ -48,7 +47,7 @@ pub(crate) const LOOK: Look = Look {
 const READ: &str = "read";
 const READY: &str = "tur";
 
-/// Where no cache is in between, only whole blocks are read, to a place that begins like one.
+/// `O_DIRECT` needs whole blocks and an aligned buffer.
 #[repr(align(4096))]
 struct Block([u8; BLOCK]);
 
@@ -57,7 +56,7 @@ const BLOCK: usize = 4096;
 async fn look(order: LookOrder, places: Places) -> Result<LookAnswer, LookError> {
     let (device, limit) = (order.what.text("device").to_owned(), order.limit);
     let ready = order.what.text("method") == READY;
-    let what = format!("{} {device}", if ready { "asking" } else { "reading" });
+    let what = format!("{} {device}", if ready { "querying" } else { "reading" });
     let looked = places.run(&what, limit, move || match ready {
         true => ask(&device, limit),
         false => read(&device).map_err(|error| error.to_string()),
@@ -79,18 +78,18 @@ fn read(device: &str) -> io::Result<()> {
     let place = place(length(&disk)?).ok_or_else(|| io::Error::other("it is empty"))?;
     let mut block = Block([0; BLOCK]);
     match disk.read_at(&mut block.0, place) {
-        Ok(0) => Err(io::Error::other(format!("nothing comes from byte {place}"))),
+        Ok(0) => Err(io::Error::other(format!("no data at byte {place}"))),
         Ok(_) => Ok(()),
         Err(error) => Err(io::Error::new(error.kind(), format!("{error}, at byte {place}"))),
     }
 }
 
-/// That of a disk is only known from where it ends.
+/// A block device's metadata has no size, so this seeks to the end.
 fn length(mut disk: &File) -> io::Result<u64> {
     io::Seek::seek(&mut disk, SeekFrom::End(0))
 }
 
-/// Where any one of so many bytes' blocks begins.
+/// The offset of a random block within `length` bytes.
 fn place(length: u64) -> Option<u64> {
     let block = BLOCK as u64;
     let any = RandomState::new().hash_one(length);
@@ -126,7 +125,7 @@ mod tests {
         if ended.status.success() { Ok(said(&ended.stdout)) } else { Err(said(&ended.stderr)) }
     }
 
-    /// A disk whose data is a file; gone with its test.
+    /// A loop device, detached on drop.
     struct Loop(String);
 
     impl Loop {
@@ -167,7 +166,7 @@ mod tests {
         let why = seen(device, READY, LIMIT, &places).await.unwrap_err();
         assert_eq!(
             why,
-            format!("asking {}: it is no SCSI disk: it takes no SCSI commands", device.display())
+            format!("querying {}: not a SCSI disk: it does not accept SCSI commands", device.display())
         );
         File::options().write(true).open(&data).unwrap().set_len(0).unwrap();
         let why = seen(device, READ, LIMIT, &places).await.unwrap_err();
@@ -187,7 +186,7 @@ mod tests {
         }
     }
 
-    /// Files that a stopped program should bring: no signal ends who reads them.
+    /// Reads from a FUSE file system whose server is stopped: no signal interrupts that.
     #[tokio::test(flavor = "multi_thread")]
     async fn a_disk_that_hangs_is_noticed_and_not_read_again_until_it_is_back() {
         let folder = tempfile::tempdir_in("/var/tmp").unwrap();
@@ -217,7 +216,7 @@ mod tests {
         let first = seen(&file, READ, LIMIT, &places).await;
 
         kill(pid, Signal::SIGSTOP).unwrap();
-        // One thread after the other: until the last has stopped, it may still answer.
+        // Threads stop one by one, and the server may answer until the last has.
         let stopped = |thread: fs::DirEntry| {
             fs::read_to_string(thread.path().join("stat")).is_ok_and(|stat| stat.contains(") T "))
         };
@@ -234,7 +233,7 @@ mod tests {
 
         assert_eq!((first, back, unmounted), (Ok(()), Ok(()), Ok(String::new())));
         assert_eq!(late, Err(format!("reading {} took longer than {SHORT:?}", file.display())));
-        assert!(again.unwrap_err().ends_with("and does not end"));
+        assert!(again.unwrap_err().ends_with("and has not returned"));
         assert_eq!(hanging, 1);
     }
 }

@@ -1,4 +1,4 @@
-//! `dns`: whether a name server knows a name, asked over UDP.
+//! The `dns` probe: checks over UDP that a name server resolves a name.
 
 use std::{
     collections::{BTreeSet, hash_map::RandomState},
@@ -24,17 +24,14 @@ use crate::{
 
 pub(crate) const LOOK: Look = Look {
     name: "dns",
-    doc: "a name server has an address for a name",
+    doc: "a name server resolves a name",
     keys: &[
         REMOTE,
-        port("Its port, if that is not 53."),
-        BuiltIn {
-            required: true,
-            ..key("ask", TEXT, "The name that it is asked for, such as `shop.example.com`.")
-        },
+        port("Its port; by default 53."),
+        BuiltIn { required: true, ..key("ask", TEXT, "The name to resolve, such as `shop.example.com`.") },
         BuiltIn {
             default: Preset::Text("A"),
-            ..key("record", AttributeKind::Word(&["A", "AAAA"]), "For which addresses, IPv4 or IPv6")
+            ..key("record", AttributeKind::Word(&["A", "AAAA"]), "The record type, for IPv4 or IPv6")
         },
         key("contains", TEXT, "An address that must be in its answer."),
     ],
@@ -43,16 +40,16 @@ pub(crate) const LOOK: Look = Look {
     run: |order, _places| Box::pin(look(order)),
 };
 
-/// A datagram may be lost: it is sent again after this.
+/// Retransmission interval.
 const AGAIN: Duration = Duration::from_secs(1);
-/// The longest answer over UDP that was not asked to be longer.
+/// Maximum size of a UDP response without EDNS.
 const ANSWER: usize = 512;
 
-/// What is asked, and what should come back.
+/// The query, and the expected result.
 #[derive(Debug)]
 struct Question {
     server: Server,
-    /// As it goes over the wire.
+    /// In wire format.
     name: Vec<u8>,
     record: Record,
     contains: Option<IpAddr>,
@@ -78,8 +75,8 @@ impl Question {
         let server = Server::remote(given, (53, 53))?;
         let name = encode(given.text("ask")).ok_or_else(|| Fault {
             key: "ask",
-            why: "is no name that a name server can be asked for".to_owned(),
-            expected: "a name such as `shop.example.com`; others than ASCII letters as `xn--…`",
+            why: "is not a valid DNS name".to_owned(),
+            expected: "a name such as `shop.example.com`; write non-ASCII names as `xn--…`",
         })?;
         let (record, kind) = match given.text("record") {
             "AAAA" => (Record::Aaaa, "an IPv6 address, or `record = \"A\"`"),
@@ -88,7 +85,7 @@ impl Question {
         let contains = Some(given.text("contains")).filter(|text| !text.is_empty());
         let wrong = || Fault {
             key: "contains",
-            why: "is no address that could be in such an answer".to_owned(),
+            why: "is not an address of this record type".to_owned(),
             expected: kind,
         };
         let fits = |address: &IpAddr| address.is_ipv6() == (record == Record::Aaaa);
@@ -104,7 +101,7 @@ impl Question {
         [bytes(&head), self.name.clone(), bytes(&tail)].concat()
     }
 
-    /// What is wrong with an answer.
+    /// Checks a response against the expected result.
     fn judge(&self, answer: Answer) -> Result<(), String> {
         let found = &answer.addresses;
         match self.contains {
@@ -112,7 +109,7 @@ impl Question {
             _ if found.is_empty() => Err(format!("the name has no {} record", self.record.word())),
             Some(address) if !found.contains(&address) => {
                 let found: Vec<String> = found.iter().map(ToString::to_string).collect();
-                let cut = if answer.cut { " and more that did not fit" } else { "" };
+                let cut = if answer.cut { " (truncated)" } else { "" };
                 Err(format!("{}{cut} without {address}", found.join(", ")))
             }
             _ => Ok(()),
@@ -138,13 +135,13 @@ fn encode(name: &str) -> Option<Vec<u8>> {
     Some(wire).filter(|wire| wire.len() < 256)
 }
 
-/// The words of a name server for its refusals.
+/// The name and meaning of a response code.
 fn refusal(code: u8) -> String {
     let words = match code {
-        1 => "FORMERR: it does not understand the question",
-        2 => "SERVFAIL: it cannot find out",
+        1 => "FORMERR: the server did not understand the query",
+        2 => "SERVFAIL: the server could not resolve the name",
         3 => "NXDOMAIN: there is no such name",
-        5 => "REFUSED: it does not answer such questions",
+        5 => "REFUSED: the server refused the query",
         _ => return format!("error {code}"),
     };
     words.to_owned()
@@ -153,12 +150,12 @@ fn refusal(code: u8) -> String {
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Answer {
     code: u8,
-    /// There was more than fitted.
+    /// The response was truncated.
     cut: bool,
     addresses: BTreeSet<IpAddr>,
 }
 
-/// Reads an answer from its beginning to its end.
+/// A cursor over a response.
 struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {
@@ -172,7 +169,7 @@ impl<'a> Reader<'a> {
         self.take(2).map(|bytes| u16::from_be_bytes([bytes[0], bytes[1]]))
     }
 
-    /// A name ends with an empty label, or with where the rest of it stands.
+    /// A name ends with an empty label or a compression pointer.
     fn skip_name(&mut self) -> Option<()> {
         loop {
             match self.take(1)?[0] {
@@ -187,7 +184,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// The answer to this very packet; `None` for anything else.
+/// Parses the response to the query `asked`; `None` for any other packet.
 fn read(answer: &[u8], asked: &[u8]) -> Option<Answer> {
     let mut reader = Reader(answer);
     let (id, flags, questions) = (reader.take(2)?, reader.number()?, reader.number()?);
@@ -197,7 +194,7 @@ fn read(answer: &[u8], asked: &[u8]) -> Option<Answer> {
         return None;
     }
     if questions == 0 && found.code != 0 {
-        return Some(found); // who does not understand a question need not repeat it
+        return Some(found); // an error response need not repeat the question
     }
     if questions != 1 || !reader.take(asked.len() - 12)?.eq_ignore_ascii_case(&asked[12..]) {
         return None;
@@ -213,7 +210,7 @@ fn read(answer: &[u8], asked: &[u8]) -> Option<Answer> {
     Some(found)
 }
 
-/// The next record: its address, if it is one.
+/// Parses the next record: `None` if it is malformed, `Some(None)` if it is not an address.
 fn address(reader: &mut Reader<'_>) -> Option<Option<IpAddr>> {
     reader.skip_name()?;
     let (kind, class, _time_to_live) = (reader.number()?, reader.number()?, reader.take(4)?);
@@ -231,9 +228,9 @@ async fn look(order: LookOrder) -> Result<LookAnswer, LookError> {
     let question = Question::of(&order.what).map_err(unusable)?;
     let (doing, heard, at) = (Doing::default(), Heard::default(), question.server.at());
     let steps = async {
-        let socket = doing.step(format!("reaching {at}"), reach(&question.server)).await?;
+        let socket = doing.step(format!("connecting to {at}"), reach(&question.server)).await?;
         let answered = async { question.judge(ask(&socket, &question, &heard).await?) };
-        doing.step(format!("the answer of {at}"), answered).await
+        doing.step(format!("the response from {at}"), answered).await
     };
     heard.within(order.limit, &doing, steps).await
 }
@@ -251,9 +248,9 @@ async fn reach(server: &Server) -> Result<UdpSocket, String> {
     to.await.map_err(|error| error.to_string())
 }
 
-/// Asks until it is answered. What is no answer to this is kept, to be told if nothing better comes.
+/// Retransmits until a response arrives. The last unrelated packet is kept for the timeout message.
 async fn ask(socket: &UdpSocket, question: &Question, heard: &Heard) -> Result<Answer, String> {
-    let id = RandomState::new().hash_one(question.server.port) as u16; // so that nobody can guess it
+    let id = RandomState::new().hash_one(question.server.port) as u16; // unpredictable
     let packet = question.packet(id);
     let answered = async {
         let mut answer = [0; ANSWER];

@@ -1,4 +1,4 @@
-//! What a look is at, so that who reads that it took too long knows with what.
+//! Tracks the current step of a probe, for its error and timeout messages.
 
 use std::{
     sync::{Mutex, PoisonError},
@@ -8,12 +8,12 @@ use std::{
 use tasuki_core::monitor::LookError;
 use tasuki_system::patience::within;
 
-/// The step that is under way.
+/// The name of the current step.
 #[derive(Debug, Default)]
 pub(crate) struct Doing(Mutex<String>);
 
 impl Doing {
-    /// Takes one step; what goes wrong in it is told with its name.
+    /// Runs one step, and prefixes its error with `what`.
     pub(crate) async fn step<T>(
         &self,
         what: String,
@@ -23,7 +23,7 @@ impl Doing {
         step.await.map_err(|why| LookError::Failed(format!("{what}: {why}")))
     }
 
-    /// All the steps, within `limit` together.
+    /// Runs all steps under one timeout, whose message names the current step.
     pub(crate) async fn within<T>(
         &self,
         limit: Duration,

@@ -1,5 +1,5 @@
-//! `exec`: what a program says. It runs as Tasuki's own user unless another one is named, so whoever starts it
-//! has the node's rights.
+//! The `exec` probe: runs a program and checks its exit code. The program runs as Tasuki's user unless
+//! another is configured, so this needs the privileged helper.
 
 use std::env;
 
@@ -10,22 +10,23 @@ use crate::{places::Places, rights::Rights, table::Look};
 
 pub(crate) const LOOK: Look = Look {
     name: "exec",
-    doc: "a program ends with 0",
+    doc: "a program exits with status 0",
     keys: &[],
     check: |_| Ok(()),
     rights: Rights::Node,
     run: |order, places| Box::pin(look(order, places)),
 };
 
-/// The place is the program's until it has really ended: one that waits for a disk ends by no signal, and is
-/// not started again beside itself.
+/// The program keeps its slot until it has exited: one in uninterruptible I/O survives SIGKILL, and must not
+/// be started a second time.
 async fn look(order: LookOrder, places: Places) -> Result<LookAnswer, LookError> {
     let limit = order.limit;
-    let program = order.program.ok_or_else(|| LookError::NotRun("no program is named".to_owned()))?;
-    // Monitors and resources that run the same program are told apart by what it is told.
+    let program = order.program.ok_or_else(|| LookError::NotRun("no program is configured".to_owned()))?;
+    // The environment distinguishes monitors and resources that run the same command.
     let key = format!("{:?} {:?}", program.command, program.environment);
     let place = places.take(key, &program.command.join(" "), limit).await?;
-    let base = env::current_dir().map_err(|error| LookError::NotRun(format!("no folder: {error}")))?;
+    let base =
+        env::current_dir().map_err(|error| LookError::NotRun(format!("no working directory: {error}")))?;
     let run = Program {
         command: &program.command,
         user: program.user.as_deref(),

@@ -1,4 +1,4 @@
-//! `floating_ip`: whether this server has an address.
+//! The `floating_ip` probe: checks that an IP address is configured on this server.
 
 use std::net::IpAddr;
 
@@ -17,23 +17,23 @@ use crate::{
 
 pub(crate) const LOOK: Look = Look {
     name: "floating_ip",
-    doc: "this server has the address of the floating address in `target`, whoever has put it there",
-    keys: &[key("address", TEXT, "Another address than that of `target`.")],
+    doc: "the floating IP address in `target` is configured on this server, by Tasuki or otherwise",
+    keys: &[key("address", TEXT, "An address to check instead of that of `target`.")],
     check: |given| if given.text("address").is_empty() { Ok(()) } else { wanted(given).map(drop) },
     rights: Rights::Few,
     run: |order, places| Box::pin(look(order, places)),
 };
 
 fn wanted(given: &TypedConfig) -> Result<IpAddr, Fault> {
-    let why = || "is no address".to_owned();
+    let why = || "is not an IP address".to_owned();
     let fault = |_| Fault { key: "address", why: why(), expected: "an address such as `10.1.0.88`" };
     given.text("address").parse().map_err(fault)
 }
 
-/// In a thread: another program may keep the kernel's network configuration locked.
+/// Runs in a thread, because another program may hold the kernel's network configuration lock.
 async fn look(order: LookOrder, places: Places) -> Result<LookAnswer, LookError> {
     let address = wanted(&order.what).map_err(unusable)?;
-    let what = format!("asking for {address}");
+    let what = format!("looking up {address}");
     match places.run(&what, order.limit, move || address::home_of(address)).await? {
         Ok(Some(_)) => Ok(LookAnswer::default()),
         Ok(None) => Err(LookError::Failed(format!("this server does not have {address}"))),
@@ -58,8 +58,8 @@ mod tests {
             table::look_here(order, Places::default()).await.map(drop).map_err(|error| error.to_string())
         };
         assert_eq!(seen("127.0.0.1").await, Ok(()));
-        // Of a network for examples.
+        // An address reserved for documentation.
         assert_eq!(seen("192.0.2.88").await, Err("this server does not have 192.0.2.88".to_owned()));
-        assert_eq!(seen("").await, Err("`address` is no address".to_owned()));
+        assert_eq!(seen("").await, Err("`address` is not an IP address".to_owned()));
     }
 }

@@ -1,4 +1,4 @@
-//! `ftp`: whether a file server takes commands.
+//! The `ftp` probe: checks that an FTP server accepts commands.
 
 use crate::{
     rights::Rights,
@@ -8,12 +8,12 @@ use crate::{
 
 pub(crate) const LOOK: Look = Look {
     name: "ftp",
-    doc: "an FTP server greets, and answers `NOOP`; nobody logs in",
-    keys: &talk::keys("Its port, if that is not 21, or 990 with `tls`."),
+    doc: "an FTP server sends its greeting and answers `NOOP`, without a login",
+    keys: &talk::keys("Its port; by default 21, or 990 with `tls`."),
     check: |given| Server::of(given, PORTS).map(drop),
     rights: Rights::Few,
     run: |order, places| {
-        // Some want a log-in first, and say so.
+        // 530: the server requires a login first.
         let well = |line: &str| line.starts_with('2') || line.starts_with("530");
         Box::pin(async move { talk::with(&order, &places, PORTS, |talk| talk.converse(well)).await })
     },

@@ -1,4 +1,4 @@
-//! The helper's side: takes orders from the node and looks. It ends with the node.
+//! The helper process: runs the probes that the node requests, and exits with the node.
 
 use std::{
     collections::BTreeMap,
@@ -24,18 +24,18 @@ use crate::{
     wire::{self, Asked, Frame, Inbox, Said},
 };
 
-/// The hidden command of the program that calls [`play`] with the arguments after it.
+/// The hidden subcommand that calls [`play`] with the remaining arguments.
 pub const HELPER_COMMAND: &str = "__look";
 
-/// Is a helper until the node has ended. The node is at the other end of this process's standard input. Must
-/// be called before there is a second thread.
+/// Runs as a helper until the node exits. Standard input is a socket to the node. Must be called before a
+/// second thread exists.
 #[must_use]
 pub fn play(mut arguments: impl Iterator<Item = OsString>) -> ExitCode {
     let few = arguments.next().is_none_or(|rights| rights != Rights::Node.word());
     match prepare(few).and_then(serve) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("a helper that looks has ended: {error}");
+            eprintln!("the health check helper failed: {error}");
             ExitCode::FAILURE
         }
     }
@@ -45,14 +45,14 @@ fn prepare(few: bool) -> io::Result<StdStream> {
     tasuki_system::scheduling::expose_to_oom_killer(None);
     let node: OwnedFd = rustix::io::fcntl_dupfd_cloexec(io::stdin(), 3)?;
     dup2_stdin(File::open("/dev/null")?)?;
-    // What comes back is to be noticed in time on a busy machine, or it looks late to nobody's fault.
+    // On a busy machine, responses must be noticed in time, or healthy services would seem slow.
     scheduling::thread_ahead();
     if few && let Err(why) = rights::give_up() {
-        // Where that is not permitted: better with more rights than it needs than nobody who looks.
-        eprintln!("a helper that looks keeps its privileges: {why}");
+        // Probing with too many privileges is better than not probing.
+        eprintln!("the health check helper cannot drop its privileges: {why}");
     }
-    // A change of the user takes this away, so it comes last. Should the node have ended by now, the socket
-    // says so.
+    // Changing the user clears the parent-death signal, so this comes last. If the node has exited already,
+    // the socket is at EOF.
     set_pdeathsig(Signal::SIGKILL)?;
     let node = StdStream::from(node);
     node.set_nonblocking(true)?;
@@ -61,9 +61,9 @@ fn prepare(few: bool) -> io::Result<StdStream> {
 
 fn serve(node: StdStream) -> io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    // Not as what is blocked on: each time that wakes it takes a call to the kernel.
+    // Spawned as a task: each wake-up of the `block_on` future costs a system call.
     let served = runtime.block_on(async { tokio::spawn(answer(UnixStream::from_std(node)?)).await? });
-    runtime.shutdown_background(); // what hangs is not waited for
+    runtime.shutdown_background(); // do not wait for hung threads
     match served {
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(()), // the node has ended
         other => other,
@@ -86,7 +86,7 @@ async fn answer(node: UnixStream) -> io::Result<()> {
                     let looking = tokio::spawn(async move {
                         let seen = table::look_here(order, places).await;
                         let said = Frame::of(&Said::Seen(number, seen)).or_else(|error| {
-                            let too_much = LookError::Failed(format!("the answer cannot be told: {error}"));
+                            let too_much = LookError::Failed(format!("cannot encode the result: {error}"));
                             Frame::of(&Said::Seen(number, Err(too_much)))
                         });
                         let _the_node_has_ended = said.map(|said| say.send(said));

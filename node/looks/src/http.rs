@@ -1,4 +1,5 @@
-//! `http`: whether a web server answers as it should. What it says instead is what the operator reads.
+//! The `http` probe: checks a web server's response. A failure message quotes the status and the start of the
+//! body.
 
 use std::{fmt::Write as _, pin::pin, time::Duration};
 
@@ -35,26 +36,23 @@ use crate::{
 
 pub(crate) const LOOK: Look = Look {
     name: "http",
-    doc: "a web server answers as it should; its status and first words are kept with what is found",
+    doc: "a web server responds as expected; a failure records the status and the start of the body",
     keys: &[
-        BuiltIn {
-            required: true,
-            ..key("url", TEXT, "What is asked for, with `GET`; redirections are not followed.")
-        },
+        BuiltIn { required: true, ..key("url", TEXT, "The URL to `GET`. Redirects are not followed.") },
         BuiltIn {
             default: Preset::Text("200-399"),
-            ..key("status", AttributeKind::Names("status codes"), "The status codes that are well.")
+            ..key("status", AttributeKind::Names("status codes"), "The status codes that count as healthy.")
         },
-        key("contains", TEXT, "Text that must be in the answer, within its first MiB."),
+        key("contains", TEXT, "Text that must occur in the first MiB of the response."),
         key(
             "host",
             TEXT,
-            "The site that is asked for and that the certificate must name, where the URL has an address.",
+            "The name for the `Host` header and the certificate check, if the URL contains an IP address.",
         ),
         key(
             "ca",
             AttributeKind::Path,
-            "Certificates of authorities, readable by everybody, instead of the system's own.",
+            "A world-readable file of CA certificates to trust instead of those of the system.",
         ),
     ],
     check: |given| Target::of(given).map(drop),
@@ -62,29 +60,29 @@ pub(crate) const LOOK: Look = Look {
     run: |order, places| Box::pin(look(order, places)),
 };
 
-/// No more of an answer is read.
+/// Maximum bytes of a body that are read.
 const READ: usize = 1 << 20;
-/// So much of it is told,
+/// Maximum characters of a body in a failure message.
 const TOLD: usize = 120;
-/// and waited for so long.
+/// How long to wait for the body of a response with an unexpected status.
 const WORDS_WITHIN: Duration = Duration::from_secs(1);
 
-/// What is asked, and what should come back.
+/// The request, and the expected response.
 #[derive(Debug)]
 struct Target {
     secure: bool,
-    /// To connect to: no brackets around an address.
+    /// The host to connect to, without the brackets of an IPv6 address.
     server: String,
     port: u16,
     path: String,
-    /// Whom the request is for, with the port where it is not the usual one.
+    /// The `Host` header.
     host: String,
-    /// Whom the certificate must name.
+    /// The name that the certificate must match.
     name: String,
     statuses: Vec<(u16, u16)>,
     contains: Option<String>,
     ca: Option<String>,
-    /// What is sent, as JSON; it is only asked otherwise.
+    /// The JSON body of a POST; `None` for a GET.
     body: Option<String>,
 }
 
@@ -97,15 +95,17 @@ impl Target {
             why,
             expected: "an address such as `https://10.1.0.88/health`",
         };
-        let uri: Uri = url.parse().map_err(|error| wrong(format!("is no URL: {error}")))?;
+        let uri: Uri = url.parse().map_err(|error| wrong(format!("is not a URL: {error}")))?;
         let secure = match uri.scheme_str() {
             Some("http") => false,
             Some("https") => true,
             _ => return Err(wrong("begins with neither `http://` nor `https://`".to_owned())),
         };
-        let authority = uri.authority().ok_or_else(|| wrong("names no server".to_owned()))?;
+        let authority = uri.authority().ok_or_else(|| wrong("has no host".to_owned()))?;
         if authority.as_str().contains('@') {
-            return Err(wrong("has a user in it, who would be shown to everybody".to_owned()));
+            return Err(wrong(
+                "contains credentials, which every reader of the configuration would see".to_owned(),
+            ));
         }
         let bare = |host: &str| host.trim_start_matches('[').trim_end_matches(']').to_owned();
         let server = bare(authority.host());
@@ -116,13 +116,13 @@ impl Target {
         }
         let site = text("host");
         if site.as_ref().is_some_and(|site| site.contains(':') || site.parse::<Authority>().is_err()) {
-            let why = "is no name of a server".to_owned();
+            let why = "is not a valid host name".to_owned();
             return Err(Fault { key: "host", why, expected: "a name such as `shop.example.com`" });
         }
         let statuses = given.names("status").map(statuses).collect::<Option<Vec<_>>>();
         let statuses = statuses.filter(|all| !all.is_empty()).ok_or_else(|| Fault {
             key: "status",
-            why: "is no status code and no range of them".to_owned(),
+            why: "is not a status code or a range of codes".to_owned(),
             expected: "codes from 100 to 599, such as `200` or `200-299`",
         })?;
         Ok(Self {
@@ -139,7 +139,7 @@ impl Target {
         })
     }
 
-    /// The server and its port, for people.
+    /// `host:port`, for messages.
     fn at(&self) -> String {
         if self.server.contains(':') {
             return format!("[{}]:{}", self.server, self.port);
@@ -151,7 +151,7 @@ impl Target {
         self.statuses.iter().any(|(low, high)| (*low..=*high).contains(&status.as_u16()))
     }
 
-    /// What is wrong with an answer.
+    /// Checks the status and the body.
     fn judge(&self, status: StatusCode, body: &[u8]) -> Result<(), String> {
         let missing = self.contains.as_deref().filter(|text| !contains(body, text.as_bytes()));
         let mut why = status.to_string();
@@ -179,7 +179,7 @@ fn contains(body: &[u8], text: &[u8]) -> bool {
     text.is_empty() || body.windows(text.len()).any(|part| part == text)
 }
 
-/// What an answer says to people: the title of a page, or the first line with words in it.
+/// Summarises a body for a message: the HTML title, or the first line of text.
 fn words(body: &[u8]) -> String {
     let text = String::from_utf8_lossy(&body[..body.len().min(1 << 16)]);
     let title = text.split_once("<title>").and_then(|(_, rest)| rest.split_once("</title>"));
@@ -207,7 +207,7 @@ pub(crate) async fn look(order: LookOrder, places: Places) -> Result<LookAnswer,
         false => None,
     };
     let doing = Doing::default();
-    // It is large, and stays where it is.
+    // The future is large: pin it here instead of moving it.
     let answer = pin!(answer(&target, tls, &doing));
     let (status, body) = doing.within(order.limit, answer).await?;
     target.judge(status, &body).map(|()| LookAnswer::default()).map_err(LookError::Failed)
@@ -220,14 +220,14 @@ async fn answer(
 ) -> Result<(StatusCode, Vec<u8>), LookError> {
     let at = target.at();
     let connected = doing.step(format!("connecting to {at}"), connect(target)).await?;
-    let asking = format!("the answer of {at}");
+    let asking = format!("the response from {at}");
     let Some(tls) = tls else {
         let mut connected = connected;
         let answered = doing.step(asking, ask(target, &mut connected.stream, false)).await;
         connected.hang_up().await;
         return answered;
     };
-    // Apart: it is large, and every look would carry it about.
+    // Boxed: the TLS future is large, and would enlarge every plain HTTP probe.
     let secured = async {
         let secured = tls::secure(&tls, &target.name, connected.stream);
         let secured = doing.step(format!("TLS with {at}"), secured).await?;
@@ -248,7 +248,7 @@ async fn connect(target: &Target) -> Result<Connection, String> {
     Err(why)
 }
 
-/// Asks, and says goodbye where the end of the connection alone does not say it.
+/// Sends the request and reads the response. `says_goodbye` shuts the stream down, which TLS needs.
 async fn ask(
     target: &Target,
     stream: impl AsyncRead + AsyncWrite + Unpin + Send,
@@ -272,10 +272,10 @@ async fn ask(
         let answer = client.send_request(request).await.map_err(failed)?;
         let (status, mut body) = (answer.status(), Vec::new());
         if !target.expects(status) {
-            // For people: what does not come soon is done without.
+            // The body is only for the message, so wait briefly.
             let _as_far_as_it_came = within(WORDS_WITHIN, read(answer, &mut body, |_| false)).await;
         } else if let Some(text) = &target.contains {
-            let mut looked = 0; // what was there before is not looked through again
+            let mut looked = 0; // bytes already searched
             let found = |body: &[u8]| {
                 let found = contains(&body[looked..], text.as_bytes());
                 looked = body.len().saturating_sub(text.len());
@@ -295,11 +295,11 @@ async fn ask(
     };
     tokio::select! {
         answered = answered => answered,
-        () = moving => Err("the connection ended".to_owned()),
+        () = moving => Err("the connection was closed".to_owned()),
     }
 }
 
-/// Reads into `body`, no further than is needed.
+/// Reads into `body` until `enough`, or [`READ`] bytes.
 async fn read(
     mut answer: Response<Incoming>,
     body: &mut Vec<u8>,
@@ -314,7 +314,7 @@ async fn read(
     Ok(())
 }
 
-/// An error with what caused it, which hyper leaves out.
+/// An error with its sources, which hyper's `Display` omits.
 fn explain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut next = error.source();

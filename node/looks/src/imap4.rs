@@ -1,4 +1,4 @@
-//! `imap4`: whether a server of mailboxes takes commands.
+//! The `imap4` probe: checks that an IMAP server accepts commands.
 
 use tasuki_core::monitor::LookError;
 
@@ -10,8 +10,8 @@ use crate::{
 
 pub(crate) const LOOK: Look = Look {
     name: "imap4",
-    doc: "an IMAP server greets, and answers `NOOP`; nobody logs in",
-    keys: &talk::keys("Its port, if that is not 143, or 993 with `tls`."),
+    doc: "an IMAP server sends its greeting and answers `NOOP`, without a login",
+    keys: &talk::keys("Its port; by default 143, or 993 with `tls`."),
     check: |given| Server::of(given, PORTS).map(drop),
     rights: Rights::Few,
     run: |order, places| Box::pin(async move { talk::with(&order, &places, PORTS, converse).await }),
@@ -25,7 +25,7 @@ const GREETING: Manner = Manner {
     well: |line| ["* OK", "* PREAUTH"].iter().any(|word| line.starts_with(word)),
 };
 
-/// Lines without the tag are news, except for a goodbye; `+` asks for more of the command.
+/// Untagged lines are skipped, except `BYE`. A continuation request (`+`) ends the reply.
 const ANSWER: Manner = Manner {
     tag: "a ",
     ends: |_, last| !last.starts_with("* ") || last.starts_with("* BYE"),
@@ -64,7 +64,7 @@ mod tests {
         assert_eq!(why, format!("the greeting of {}: \"* BYE Too many connections\"", full.at));
         let ends = serve("* OK ready\r\n", |_| "* BYE Server is going down\r\n").await;
         let why = seen("imap4", ends.at, &[], LIMIT).await.unwrap_err();
-        assert_eq!(why, format!("the answer of {} to NOOP: \"* BYE Server is going down\"", ends.at));
+        assert_eq!(why, format!("the response from {} to NOOP: \"* BYE Server is going down\"", ends.at));
     }
 
     #[tokio::test]

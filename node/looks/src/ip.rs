@@ -1,4 +1,4 @@
-//! `ip`: whether addresses answer an ICMP echo, all of them or any.
+//! The `ip` probe: checks that all addresses, or any of them, answer an ICMP echo request.
 
 use std::{
     net::{AddrParseError, IpAddr},
@@ -20,11 +20,12 @@ pub(crate) const LOOK: Look = Look {
     run: |order, _places| Box::pin(look(order)),
 };
 
-/// Asks all of them side by side.
+/// Pings all addresses concurrently.
 async fn look(order: LookOrder) -> Result<LookAnswer, LookError> {
     let mut asked = JoinSet::new();
     for address in order.what.names("addresses") {
-        let wrong = |error: AddrParseError| LookError::NotRun(format!("{address} is no address: {error}"));
+        let wrong =
+            |error: AddrParseError| LookError::NotRun(format!("{address} is not an IP address: {error}"));
         asked.spawn(ask(address.parse().map_err(wrong)?, order.limit));
     }
     let any = order.what.flag("any");
@@ -42,7 +43,7 @@ async fn look(order: LookOrder) -> Result<LookAnswer, LookError> {
     }
     wrong.sort();
     match late {
-        // Whom nobody could ask may answer.
+        // An address that could not be pinged might have answered.
         Some(why) if any || wrong.is_empty() => Err(LookError::Late(why)),
         _ => Err(LookError::Failed(wrong.join("; "))),
     }

@@ -1,5 +1,5 @@
-//! The node's side: a thread that starts helpers, passes orders on, and replaces a helper that ends or hangs.
-//! Whoever asks waits for nothing else, and is told when nobody could look.
+//! The node's side of probing: a thread that starts the helper processes, forwards requests, and replaces a
+//! helper that exits or hangs. A caller gets `LookError::Late` if its probe could not be run.
 
 use std::{
     borrow::Borrow,
@@ -35,20 +35,20 @@ use crate::{
     wire::{self, Asked, Frame, Inbox, Said},
 };
 
-/// While looks are under way the helper is asked so often whether it moves,
+/// Interval of liveness pings to a helper while probes are running.
 const ASK_EVERY: Duration = Duration::from_secs(1);
-/// and replaced when it has said nothing for so many times.
+/// Unanswered pings after which a helper is replaced.
 const SILENT: u32 = 5;
-/// Before the next one is started.
+/// Delay before a replacement is started.
 const PAUSE: Duration = Duration::from_millis(500);
-/// Helpers that were killed and have not ended, because a disk keeps them, before no more are started.
+/// Maximum of killed helpers that are stuck in uninterruptible I/O. At this limit no more are started.
 const MOST_LEFT: usize = 8;
-/// So many wishes are passed on together.
+/// Maximum requests forwarded in one batch.
 const AT_ONCE: usize = 64;
 
 type Answer = Result<LookAnswer, LookError>;
 
-/// Looks at things by way of helpers.
+/// A handle for running probes in helper processes.
 #[derive(Clone, Debug)]
 pub struct Looks {
     few: mpsc::UnboundedSender<Wish>,
@@ -59,13 +59,13 @@ pub struct Looks {
 
 #[derive(Debug)]
 enum Wish {
-    /// A look with its number, and who waits for the answer.
+    /// The id of a probe, its encoded request, and the channel for the result.
     Look(u64, Frame, oneshot::Sender<Answer>),
-    /// Nobody waits for this look any more.
+    /// Cancels the probe with this id.
     Gone(u64),
 }
 
-/// Says so when it is dropped before the answer.
+/// Cancels its probe if dropped before the result arrives.
 struct Waiting<'a> {
     helper: &'a mpsc::UnboundedSender<Wish>,
     number: Option<u64>,
@@ -80,22 +80,23 @@ impl Drop for Waiting<'_> {
 }
 
 impl Looks {
-    /// Starts the thread, and no helper yet. `program` is this program in the helper's role; what it needs to
-    /// know is added.
+    /// Starts the thread; helpers start on first use. `program` runs this executable as a helper, and gets
+    /// the rights appended as an argument.
     ///
     /// # Errors
-    /// When no thread can be had.
+    /// If the thread or its runtime cannot be created.
     pub fn start(program: impl Fn(Rights) -> Command + Send + Sync + 'static) -> io::Result<Self> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let thread = runtime.handle().clone();
         let (few, for_few) = mpsc::unbounded_channel();
         let (node, for_node) = mpsc::unbounded_channel();
-        // A helper ends with the thread that started it: always this one, which ends with the node.
+        // The parent-death signal follows the spawning thread, so only this one, which lives as long as the
+        // node, spawns helpers.
         thread::Builder::new().name("looks".to_owned()).spawn(move || {
             scheduling::thread_ahead();
             let program = Arc::new(program);
             runtime.block_on(async {
-                // Not as what is blocked on: each time that wakes it takes a call to the kernel.
+                // Spawned as tasks: each wake-up of the `block_on` future costs a system call.
                 let few = tokio::spawn(keep(Rights::Few, program.clone(), for_few));
                 let node = tokio::spawn(keep(Rights::Node, program, for_node));
                 let _until_the_node_ends = tokio::join!(few, node);
@@ -104,16 +105,17 @@ impl Looks {
         Ok(Self { few, node, asked: Arc::default(), thread })
     }
 
-    /// The thread that passes orders on. Whoever asks often does so from there: then a look wakes no other one.
+    /// The runtime of the forwarding thread. Frequent callers run on it, which saves a thread wake-up per
+    /// probe.
     #[must_use]
     pub fn thread(&self) -> Handle {
         self.thread.clone()
     }
 
-    /// Looks once. Dropping the future ends the look.
+    /// Runs one probe. Dropping the future cancels it.
     ///
     /// # Errors
-    /// When what is looked at is not well, or nobody can look.
+    /// If the check fails or cannot be run.
     pub async fn look(&self, order: impl Borrow<LookOrder>) -> Answer {
         let order = order.borrow();
         let Some(reading) = password::reading(order) else { return self.pass_on(order).await };
@@ -131,13 +133,14 @@ impl Looks {
         };
         let number = self.asked.fetch_add(1, Ordering::Relaxed);
         let asked = Frame::of(&Asked::Look(number, order));
-        let asked = asked.map_err(|error| LookError::NotRun(format!("it cannot be told: {error}")))?;
+        let asked =
+            asked.map_err(|error| LookError::NotRun(format!("cannot encode the request: {error}")))?;
         let (tell, told) = oneshot::channel();
         let _then_the_answer_never_comes = helper.send(Wish::Look(number, asked, tell));
         let mut waiting = Waiting { helper, number: Some(number) };
         let answer = told.await;
         waiting.number = None;
-        answer.unwrap_or_else(|_| late("nobody looks any more"))
+        answer.unwrap_or_else(|_| late("the health check helper is no longer running"))
     }
 }
 
@@ -145,7 +148,7 @@ fn late(why: impl Into<String>) -> Answer {
     Err(LookError::Late(why.into()))
 }
 
-/// Keeps one helper, from the first wish on.
+/// Keeps one helper running, from the first request on.
 async fn keep(
     rights: Rights,
     program: Arc<impl Fn(Rights) -> Command + Send + Sync + 'static>,
@@ -155,7 +158,7 @@ async fn keep(
     while let Some(first) = wishes.recv().await {
         let Wish::Look(number, asked, tell) = first else { continue };
         let started = match left.clone().try_acquire_owned() {
-            Err(_) => Err(format!("{MOST_LEFT} helpers were killed and have not ended")),
+            Err(_) => Err(format!("{MOST_LEFT} helpers were killed and have not exited")),
             Ok(place) => match Helper::start(rights, program(rights)) {
                 Ok(helper) => Ok((helper, place)),
                 Err(error) => Err(format!("no helper could be started: {error}")),
@@ -176,7 +179,7 @@ async fn keep(
         if wishes.is_closed() {
             return;
         }
-        tracing::warn!("{why}; monitors look late");
+        tracing::warn!("{why}; health checks are delayed");
         sleep(PAUSE).await;
     }
 }
@@ -186,7 +189,7 @@ struct Helper {
     ask: mpsc::UnboundedSender<Frame>,
     from: OwnedReadHalf,
     inbox: Inbox,
-    /// Looks under way.
+    /// Running probes, by id.
     waiting: BTreeMap<u64, oneshot::Sender<Answer>>,
 }
 
@@ -199,12 +202,12 @@ impl Helper {
         let child = program.spawn()?;
         drop(program); // and with it this process's copy of the other end
         let (ask, mut asked) = mpsc::unbounded_channel::<Frame>();
-        // When it does not read, that is noticed by its silence, and its end by who reads.
+        // If the helper stops reading, the ping notices. If it exits, the reader does.
         tokio::spawn(async move { wire::write_all(&mut to, &mut asked).await });
         Ok(Self { child, ask, from, inbox: Inbox::default(), waiting: BTreeMap::new() })
     }
 
-    /// Passes wishes on until the helper is of no use any more; why.
+    /// Forwards requests until the helper exits or hangs, or the node stops. Returns the reason.
     async fn serve(&mut self, wishes: &mut mpsc::UnboundedReceiver<Wish>) -> String {
         let (mut silent, mut some) = (0, Vec::new());
         let mut ask = interval(ASK_EVERY);
@@ -213,19 +216,19 @@ impl Helper {
             tokio::select! {
                 count = wishes.recv_many(&mut some, AT_ONCE) => {
                     if count == 0 {
-                        return "the node ends".to_owned();
+                        return "the node is stopping".to_owned();
                     }
                     some.drain(..).for_each(|wish| self.take(wish));
                 }
                 read = self.inbox.more(&mut self.from) => {
                     silent = 0;
                     if let Err(error) = read.and_then(|()| self.answers()) {
-                        return format!("the helper that looks has ended: {error}");
+                        return format!("the health check helper exited: {error}");
                     }
                 }
                 _ = ask.tick(), if !self.waiting.is_empty() => {
                     if silent >= SILENT {
-                        return "the helper that looks hangs".to_owned();
+                        return "the health check helper is unresponsive".to_owned();
                     }
                     silent += 1;
                     self.ask(&Asked::Moves);
@@ -234,7 +237,7 @@ impl Helper {
         }
     }
 
-    /// What is no look, and short.
+    /// Sends a short control message.
     fn ask(&self, asked: &Asked) {
         let _its_end_is_noticed = Frame::of(asked).map(|asked| self.ask.send(asked));
     }
@@ -253,7 +256,7 @@ impl Helper {
         }
     }
 
-    /// Hands on what it has said.
+    /// Delivers the results that have arrived.
     fn answers(&mut self) -> io::Result<()> {
         while let Some(said) = self.inbox.next()? {
             if let Said::Seen(number, seen) = said
@@ -265,10 +268,10 @@ impl Helper {
         Ok(())
     }
 
-    /// Kills it, and counts it until it has ended: what waits for a disk does not end by that.
+    /// Kills the helper. It counts against [`MOST_LEFT`] until it exits, which uninterruptible I/O can delay.
     fn end(self, place: OwnedSemaphorePermit) {
         for tell in self.waiting.into_values() {
-            let _nobody_may_wait = tell.send(late("the helper that looks was replaced"));
+            let _nobody_may_wait = tell.send(late("the health check helper was restarted"));
         }
         let mut child = self.child;
         tokio::spawn(async move {

@@ -1,4 +1,4 @@
-//! `ldap`: whether a directory lets somebody in, or anybody (RFC 4511).
+//! The `ldap` probe: a simple or anonymous bind (RFC 4511).
 
 use tasuki_core::{
     config::TypedConfig,
@@ -15,14 +15,14 @@ use crate::{
 
 pub(crate) const LOOK: Look = Look {
     name: "ldap",
-    doc: "a directory answers a log-in",
+    doc: "an LDAP server answers a bind",
     keys: &[
         ADDRESS,
-        port("Its port, if that is not 389, or 636 with `tls`."),
+        port("Its port; by default 389, or 636 with `tls`."),
         key(
             "user",
             TEXT,
-            "Who logs in, such as `cn=watch,dc=example,dc=com`; nobody in particular otherwise.",
+            "The bind DN, such as `cn=watch,dc=example,dc=com`. Without one, the bind is anonymous.",
         ),
         PASSWORD_FILE,
         TLS,
@@ -35,10 +35,10 @@ pub(crate) const LOOK: Look = Look {
 };
 
 const PORTS: Ports = (389, 636);
-/// No answer to this is longer.
+/// Maximum size of a response.
 const MOST: usize = 1 << 16;
 
-/// Kinds of parts.
+/// BER tags.
 mod is {
     pub(super) const NUMBER: u8 = 0x02;
     pub(super) const TEXT: u8 = 0x04;
@@ -55,15 +55,15 @@ fn check(given: &TypedConfig) -> Result<(), Fault> {
     let fault = |key, why: &str, expected| Err(Fault { key, why: why.to_owned(), expected });
     match () {
         () if user.is_empty() && !password.is_empty() => {
-            fault(PASSWORD_FILE.name, "is for who logs in: there is no `user`", "`user = \"…\"` as well")
+            fault(PASSWORD_FILE.name, "is never used: there is no `user`", "`user = \"…\"` as well")
         }
-        // Directories take that for nobody, and let it in.
+        // Servers treat a bind without a password as anonymous, and accept it.
         () if !user.is_empty() && password.is_empty() => {
             fault("user", "has no password", "`password_file = \"…\"` as well")
         }
         () if !user.is_empty() && !server.is_private() => {
-            let expected = "`tls = true` as well, or the path of the directory's socket as `address`";
-            fault("user", "has a password that everybody on the way could read", expected)
+            let expected = "`tls = true` as well, or the path of the server's socket as `address`";
+            fault("user", "would send its password unencrypted", expected)
         }
         () => Ok(()),
     }
@@ -76,13 +76,13 @@ async fn look(order: LookOrder, places: Places) -> Result<LookAnswer, LookError>
 
 async fn converse(talk: Talk, user: &str, password: &str) -> Result<(), LookError> {
     let mut talk = talk.secured().await?;
-    let what = format!("the log-in at {}", talk.at());
+    let what = format!("the login at {}", talk.at());
     talk.step(what, |talk| log_in(talk, user, password)).await?;
     talk.leave(message(2, &part(is::GOODBYE, &[])));
     Ok(())
 }
 
-/// Kind, length and content.
+/// Encodes tag, length and value.
 fn part(kind: u8, content: &[u8]) -> Vec<u8> {
     let length = content.len();
     let size = match u8::try_from(length) {
@@ -121,10 +121,10 @@ async fn log_in(talk: &mut Talk, user: &str, password: &str) -> Result<(), Strin
 }
 
 fn strange(answer: &[u8]) -> String {
-    format!("it does not speak LDAP: {}", told(answer))
+    format!("the server does not speak LDAP: {}", told(answer))
 }
 
-/// The kind and the length of the first part, and all that comes behind the two.
+/// The tag and length of the first element, and all bytes after them.
 fn next(bytes: &[u8]) -> Option<(u8, usize, &[u8])> {
     let (&[kind, first], rest) = bytes.split_first_chunk::<2>()?;
     if first < 0x80 {
@@ -135,7 +135,7 @@ fn next(bytes: &[u8]) -> Option<(u8, usize, &[u8])> {
     Some((kind, length, rest))
 }
 
-/// Takes the first part, which must be of this kind.
+/// Consumes the first element, which must have the tag `wanted`.
 fn take<'a>(bytes: &mut &'a [u8], wanted: u8) -> Option<&'a [u8]> {
     let all = *bytes;
     let (kind, length, rest) = next(all)?;
@@ -144,24 +144,24 @@ fn take<'a>(bytes: &mut &'a [u8], wanted: u8) -> Option<&'a [u8]> {
     (kind == wanted).then_some(content)
 }
 
-/// What an answer says: that one is in, or why not. Nothing where it is none.
+/// Interprets a bind response; `None` if it is malformed.
 fn judge(mut answer: &[u8], anybody: bool) -> Option<Result<(), String>> {
     take(&mut answer, is::NUMBER)?;
-    // The answer to a log-in, or that the directory goes away.
+    // A bind response, or a notice of disconnection.
     let (0x61 | 0x78, _, mut result) = next(answer)? else { return None };
     let &[code] = take(&mut result, is::WORD)? else { return None };
     let (_nearest_known, words) = (take(&mut result, is::TEXT)?, take(&mut result, is::TEXT)?);
     let why = match code {
         0 => return Some(Ok(())),
-        // It wants to know who asks, or that nobody listens: it is well.
+        // The server requires authentication or TLS, so it is healthy.
         8 | 13 | 48 | 49 if anybody => return Some(Ok(())),
-        8 => "it wants a stronger way to log in",
-        13 => "it wants TLS",
-        32 | 34 | 48 | 49 => "it does not let this user in",
-        51 => "it is busy",
-        52 => "it is not available",
-        53 => "it is unwilling",
-        _ => "it refuses",
+        8 => "stronger authentication is required",
+        13 => "TLS is required",
+        32 | 34 | 48 | 49 => "authentication failed",
+        51 => "the server is busy",
+        52 => "the server is unavailable",
+        53 => "the server is unwilling to perform",
+        _ => "the bind was refused",
     };
     let words = if words.is_empty() { String::new() } else { format!(", {}", told(words)) };
     Some(Err(format!("{why} (code {code}){words}")))
@@ -190,12 +190,12 @@ mod tests {
         }
         let busy = serve("", |_| answer(51, &"too many operations ".repeat(20))).await;
         let why = seen("ldap", busy.at, &[], LIMIT).await.unwrap_err();
-        let words = "it is busy (code 51), \"too many operations";
-        assert!(why.starts_with(&format!("the log-in at {}: {words}", busy.at)) && why.len() < 300, "{why}");
+        let words = "the server is busy (code 51), \"too many operations";
+        assert!(why.starts_with(&format!("the login at {}: {words}", busy.at)) && why.len() < 300, "{why}");
         let user = [("user", text("cn=watch")), ("password", text("pencil"))];
         let refuses = serve("", |_| answer(49, "")).await;
         let why = seen("ldap", refuses.at, &user, LIMIT).await.unwrap_err();
-        assert!(why.ends_with("it does not let this user in (code 49)"), "{why}");
+        assert!(why.ends_with("authentication failed (code 49)"), "{why}");
         let told = refuses.told();
         assert!(told.ends_with(b"\x04\x08cn=watch\x80\x06pencil"), "{told:?}");
     }
@@ -207,11 +207,11 @@ mod tests {
         {
             let server = serve("", move |_| strange).await;
             let why = seen("ldap", server.at, &[], LIMIT).await.unwrap_err();
-            assert!(why.contains("it does not speak LDAP: "), "{why}");
+            assert!(why.contains("the server does not speak LDAP: "), "{why}");
         }
         let cut = serve("", |_| "0\u{0C}\u{02}\u{04}").await;
         let why = seen("ldap", cut.at, &[], LIMIT).await.unwrap_err();
-        assert!(why.contains("the connection ended"), "{why}");
+        assert!(why.contains("the connection was closed"), "{why}");
     }
 
     #[test]

@@ -1,22 +1,23 @@
-//! Looks: what monitors and checks find out about things outside the node. Nothing here knows of a cluster.
+//! Probes: the health checks that monitors and resources run on things outside the node. This crate knows
+//! nothing of the cluster.
 //!
-//! The node renews leases, so it does not look itself. Helpers do, which are this same program in another
-//! role: one without privileges, and one with the node's own for looks that need them. Each is started when
-//! somebody asks for a look, and replaced when it ends or hangs; looks are late then, and nothing else.
+//! The node renews leases, so it runs no probe itself. Two helper processes (this same executable) do: one
+//! without privileges, and one with the node's. Each starts on first use and is replaced if it exits or
+//! hangs, which only delays checks.
 //!
-//! | module | what it is for |
+//! | module | purpose |
 //! |---|---|
-//! | [`table`] | the kinds of looks: **a new one is a file and a line there** |
-//! | [`ip`], [`exec`], [`http`], [`disk`], [`process`] … | one kind each |
-//! | [`talk`] | what kinds share that talk with a server |
-//! | [`client`] | programs of others that do it for us |
-//! | [`sockets`] | connections that cost little |
-//! | [`keeper`] | the node's side: starts helpers, asks them, replaces them |
-//! | [`password`] | how a helper without rights comes by one |
-//! | [`mail`], [`post`] | no looks, but what the same conversations are good for: people are told of alerts |
+//! | [`table`] | the probe types: **a new one needs a file, and a line there** |
+//! | [`ip`], [`exec`], [`http`], [`disk`], [`process`] … | one type each |
+//! | [`talk`] | connections and dialogues with network services |
+//! | [`client`] | third-party client programs |
+//! | [`sockets`] | cheap short-lived TCP connections |
+//! | [`keeper`] | the node's side: starts, calls and replaces helpers |
+//! | [`password`] | reads passwords for the unprivileged helper |
+//! | [`mail`], [`post`] | not health checks: alert delivery over the same protocols |
 //! | [`helper`] | the helper's side |
-//! | [`places`] | what no signal ends is waited for once, and counted |
-//! | [`doing`] | which step of a look took too long |
+//! | [`places`] | limits work that may hang in uninterruptible I/O |
+//! | [`doing`] | the current step of a probe, for its timeout message |
 
 mod client;
 mod database;

@@ -1,4 +1,4 @@
-//! `mail`: whether a mail server takes a mail. No monitor: people are told of alerts by it.
+//! `mail`: sends an alert by SMTP. It runs like a probe, but is not a monitor type.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -17,7 +17,7 @@ use crate::{
 
 pub(crate) const LOOK: Look = Look {
     name: "mail",
-    doc: "a mail server takes a mail",
+    doc: "a mail server accepts a message",
     keys: &[],
     check: |_| Ok(()),
     rights: Rights::Few,
@@ -25,14 +25,14 @@ pub(crate) const LOOK: Look = Look {
 };
 
 const PORTS: Ports = (25, 465);
-/// A line of a mail that is written in other letters has so many bytes of text.
+/// Bytes per line of the base64 body.
 const LINE: usize = 57;
-/// And of a heading.
+/// Bytes per encoded word of a header.
 const WORD: usize = 42;
 const MONTHS: [&str; 12] =
     ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
 
-/// The last word of the server is told.
+/// Returns the server's final reply.
 async fn send(order: LookOrder, places: Places) -> Result<LookAnswer, LookError> {
     let said = Arc::new(Mutex::new(String::new()));
     let (mail, say) = (order.what.clone(), said.clone());
@@ -61,7 +61,7 @@ async fn hand_over(talk: Talk, mail: &TypedConfig) -> Result<String, LookError> 
     let user = mail.text("user");
     if !user.is_empty() {
         if !talk.is_private() {
-            let why = "the password would go over the network for all to read".to_owned();
+            let why = "the password would be sent unencrypted".to_owned();
             return Err(LookError::NotRun(why));
         }
         let secret = STANDARD.encode(format!("\0{user}\0{}", mail.text("password")));
@@ -73,12 +73,12 @@ async fn hand_over(talk: Talk, mail: &TypedConfig) -> Result<String, LookError> 
         let manner = coded(|line| line.starts_with("25"));
         match talk.ask(&format!("RCPT TO:<{to}>"), manner).await {
             Ok(()) => taken = true,
-            // The others shall have it all the same.
+            // Still deliver to the other recipients.
             Err(why) => refused = refused.or(Some(format!("{to}: {why}"))),
         }
     }
     if !taken {
-        return Err(LookError::Failed(refused.unwrap_or_else(|| "nobody is to get it".to_owned())));
+        return Err(LookError::Failed(refused.unwrap_or_else(|| "there are no recipients".to_owned())));
     }
     talk.ask("DATA", coded(|line| line.starts_with("354"))).await?;
     let answer = talk.tell("the mail", written(mail).as_bytes(), DONE).await?;
@@ -89,7 +89,7 @@ async fn hand_over(talk: Talk, mail: &TypedConfig) -> Result<String, LookError> 
     })
 }
 
-/// As this machine calls itself.
+/// This machine's host name.
 fn own_name() -> String {
     let name = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     let name = name.trim().to_owned();
@@ -98,7 +98,7 @@ fn own_name() -> String {
     if is_name { name } else { "localhost".to_owned() }
 }
 
-/// The mail as it goes over the wire, with its end. No text of it can be a command or a heading.
+/// The message in wire format, with the final dot. Subject and body cannot inject a command or a header.
 fn written(mail: &TypedConfig) -> String {
     let from = mail.text("from");
     let to: Vec<String> = mail.names("to").map(|to| format!("<{to}>")).collect();
@@ -121,7 +121,7 @@ fn written(mail: &TypedConfig) -> String {
     text + ".\r\n"
 }
 
-/// Letters that not every server knows are written with those that it does.
+/// A header value, as RFC 2047 encoded words unless it is short and plain ASCII.
 fn heading(text: &str) -> String {
     let is_plain =
         text.len() < 70 && !text.contains("=?") && text.chars().all(|char| (' '..='~').contains(&char));
@@ -144,7 +144,7 @@ fn heading(text: &str) -> String {
         .join("\r\n ")
 }
 
-/// `2026-11-22T01:02:03.004Z` as mails write it.
+/// Converts `2026-11-22T01:02:03.004Z` to the format of the `Date` header.
 fn date(time: &str) -> Option<String> {
     let (day, time) = time.split_once('T')?;
     let mut parts = day.splitn(3, '-');
@@ -211,7 +211,7 @@ mod tests {
         let log_in = [("user", text("tasuki")), ("password", text("hunter2"))];
         let order = order("mail", server.at, &mail(&log_in), LIMIT);
         let why = look_here(order, Places::default()).await.unwrap_err().to_string();
-        assert!(why.contains("for all to read") && !why.contains("hunter2"), "{why}");
+        assert!(why.contains("sent unencrypted") && !why.contains("hunter2"), "{why}");
         assert!(!String::from_utf8(server.told()).unwrap().contains("AUTH"));
     }
 

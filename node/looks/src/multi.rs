@@ -1,5 +1,5 @@
-//! `multi`: whether several other monitors have found something. No helper looks for it: core tells it from what
-//! those have said.
+//! The `multi` monitor type: fails when enough other monitors have failed. Core evaluates it from their
+//! results, so only its keys are defined here.
 
 use std::future::ready;
 
@@ -16,21 +16,24 @@ use crate::{
 
 pub(crate) const LOOK: Look = Look {
     name: MULTI,
-    doc: "fewer of other monitors than `least` have found something on the same server",
+    doc: "fewer than `least` of the listed monitors have failed on the same server",
     keys: &[
-        BuiltIn { required: true, ..key("monitors", AttributeKind::Names("monitors"), "The others.") },
+        BuiltIn {
+            required: true,
+            ..key("monitors", AttributeKind::Names("monitors"), "The monitors to combine.")
+        },
         BuiltIn {
             range: Some((1, 1000)),
             ..key(
                 "least",
                 AttributeKind::Value(ValueKind::Integer),
-                "This one has found something as soon as so many of them have; all of them otherwise.",
+                "How many of them must fail for this monitor to fail. By default, all.",
             )
         },
     ],
     check,
     rights: Rights::Few,
-    run: |_, _| Box::pin(ready(Err(LookError::Late("that is for the node to say".to_owned())))),
+    run: |_, _| Box::pin(ready(Err(LookError::Late("this monitor is evaluated by the node".to_owned())))),
 };
 
 fn check(given: &TypedConfig) -> Result<(), Fault> {
@@ -43,8 +46,8 @@ fn check(given: &TypedConfig) -> Result<(), Fault> {
         .number("least")
         .is_some_and(|least| usize::try_from(least).is_ok_and(|least| least > others.len()))
     {
-        let why = "is more than there are `monitors`".to_owned();
-        return Err(Fault { key: "least", why, expected: "as many as `monitors` names, or fewer" });
+        let why = "exceeds the number of `monitors`".to_owned();
+        return Err(Fault { key: "least", why, expected: "at most the number of `monitors`" });
     }
     Ok(())
 }

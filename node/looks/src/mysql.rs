@@ -1,4 +1,4 @@
-//! `mysql`: whether a MySQL or MariaDB takes log-ins, and answers a query.
+//! The `mysql` probe: checks that MySQL or MariaDB accepts a login and answers a query.
 
 use ring::digest::{Algorithm, SHA1_FOR_LEGACY_USE_ONLY as SHA1, SHA256, digest};
 use tasuki_core::monitor::LookError;
@@ -12,8 +12,8 @@ use crate::{
 
 pub(crate) const LOOK: Look = Look {
     name: "mysql",
-    doc: "a MySQL or MariaDB answers a log-in, and a query",
-    keys: &database::keys("Its port, if that is not 3306."),
+    doc: "MySQL or MariaDB answers a login and a query",
+    keys: &database::keys("Its port; by default 3306."),
     check: |given| database::check(given, PORTS),
     rights: Rights::Few,
     run: |order, places| Box::pin(async move { database::look(&order, &places, PORTS, converse).await }),
@@ -21,16 +21,16 @@ pub(crate) const LOOK: Look = Look {
 
 const PORTS: Ports = (3306, 3306);
 
-/// Ways to show that one knows a password.
+/// Authentication plugins.
 const NATIVE: &str = "mysql_native_password";
 const CACHING: &str = "caching_sha2_password";
 const CLEAR: &str = "mysql_clear_password";
 
-/// What both sides can do.
+/// Capability flags.
 mod can {
     pub(super) const WITH_DATABASE: u32 = 1 << 3;
     pub(super) const TLS: u32 = 1 << 11;
-    /// Protocol 4.1 with long passwords, transactions, and ways to log in by name.
+    /// Protocol 4.1 with long passwords, transactions and authentication plugins.
     pub(super) const USUAL: u32 = 1 | 1 << 9 | 1 << 13 | 1 << 15 | 1 << 19;
 }
 
@@ -46,13 +46,13 @@ async fn converse(mut talk: Talk, login: Option<Login>) -> Result<(), LookError>
     let mut number = 1;
     if talk.wants_tls() {
         wishes |= can::TLS;
-        let what = format!("the wish for TLS with {at}");
+        let what = format!("the TLS request to {at}");
         talk.step(what, |talk| wish_for_tls(talk, &greeting, wishes)).await?;
         talk = talk.secured().await?;
         number = 2;
     }
-    // Also where nobody is to log in: servers shut out who often goes away without.
-    let what = format!("the log-in at {at}");
+    // Attempt a login even without a `user`: servers block hosts that often abort the handshake.
+    let what = format!("the login at {at}");
     let ready = talk.step(what, |talk| log_in(talk, number, wishes, &greeting, login)).await?;
     if let Some(login) = login.filter(|login| !login.query.is_empty()) {
         talk.step(format!("the query at {at}"), |talk| ask(talk, &login.query)).await?;
@@ -65,12 +65,12 @@ async fn converse(mut talk: Talk, login: Option<Login>) -> Result<(), LookError>
 
 async fn wish_for_tls(talk: &mut Talk, greeting: &Greeting, wishes: u32) -> Result<(), String> {
     if greeting.can & can::TLS == 0 {
-        return Err("it has none".to_owned());
+        return Err("the server does not support TLS".to_owned());
     }
     talk.say(&packet(1, &opening(wishes))).await
 }
 
-/// A packet, with its number in this exchange.
+/// Encodes a packet with its sequence number.
 fn packet(number: u8, body: &[u8]) -> Vec<u8> {
     let length = u32::try_from(body.len()).unwrap_or(u32::MAX).to_le_bytes();
     [&length[..3], &[number], body].concat()
@@ -82,7 +82,7 @@ async fn head(talk: &mut Talk) -> Result<usize, String> {
     Ok(u32::from_le_bytes([a, b, c, 0]) as usize)
 }
 
-/// The next packet, which is short, and its number.
+/// The sequence number and body of the next packet, at most [`ENOUGH`] bytes.
 async fn next(talk: &mut Talk) -> Result<(u8, Vec<u8>), String> {
     let length = head(talk).await?;
     if length == 0 || length > ENOUGH {
@@ -93,10 +93,10 @@ async fn next(talk: &mut Talk) -> Result<(u8, Vec<u8>), String> {
     Ok((packet[3], body))
 }
 
-/// What the server says against something.
+/// An error packet.
 struct Refusal {
     code: u16,
-    /// As its own clients show it.
+    /// Formatted as MySQL's clients show it.
     words: String,
 }
 
@@ -112,20 +112,20 @@ impl Refusal {
         Some(Self { code, words: told(words.as_bytes()) })
     }
 
-    /// It is about who asks, or from where, so the server is well.
+    /// Whether the user or the client's host was refused, which shows that the server is healthy.
     fn is_personal(&self) -> bool {
         [1044, 1045, 1130, 1698].contains(&self.code)
     }
 }
 
-/// What a server says first.
+/// The server's handshake packet.
 struct Greeting {
     can: u32,
-    /// With which we show that we know the password.
+    /// The nonce for the password proof.
     number: Vec<u8>,
 }
 
-/// Nothing where it does not talk with this machine, and nobody is to log in.
+/// `None` if the server refuses this host and no `user` is configured.
 async fn greeting(talk: &mut Talk, login: Option<&Login>) -> Result<Option<Greeting>, String> {
     let (_, body) = next(talk).await?;
     match Refusal::of(&body) {
@@ -133,7 +133,7 @@ async fn greeting(talk: &mut Talk, login: Option<&Login>) -> Result<Option<Greet
         Some(refusal) => Err(refusal.words),
         None => match read(&body) {
             Some(greeting) => Ok(Some(greeting)),
-            None => Err(format!("it does not speak MySQL: {}", told(&body))),
+            None => Err(format!("the server does not speak MySQL: {}", told(&body))),
         },
     }
 }
@@ -148,14 +148,14 @@ fn read(body: &[u8]) -> Option<Greeting> {
     Some(Greeting { can, number: [begin, rest.get(..12)?].concat() })
 }
 
-/// What an answer to the greeting begins with, and all of it that goes before TLS.
+/// The fixed start of the handshake response. On its own, it is the TLS request.
 fn opening(wishes: u32) -> Vec<u8> {
     let most: u32 = 1 << 24;
     let utf8 = 45;
     [&wishes.to_le_bytes()[..], &most.to_le_bytes(), &[utf8], &[0; 23]].concat()
 }
 
-/// Logs in, or sees that one could; whether that went through to the end.
+/// Logs in. Returns `false` if there is no `user` and access was denied, which counts as healthy.
 async fn log_in(
     talk: &mut Talk,
     number: u8,
@@ -164,7 +164,7 @@ async fn log_in(
     login: Option<&Login>,
 ) -> Result<bool, String> {
     let password: &[u8] = login.map_or(&[], |login| &login.password);
-    // A guess: which way holds for a user is known only to the server, which says it next.
+    // A guess: the server asks to switch if the user has another plugin.
     let proof = prove(talk, NATIVE, &greeting.number, password)?;
     let mut body = opening(wishes);
     let text = |body: &mut Vec<u8>, text: &str| {
@@ -185,8 +185,8 @@ async fn log_in(
             (_, Some(refusal)) if login.is_none() && refusal.is_personal() => return Ok(false),
             (_, Some(refusal)) => return Err(refusal.words),
             ([0, ..], _) => return Ok(true),
-            ([1, 3], _) => continue, // the proof will do
-            // It will not, as after a restart: the password itself is asked for.
+            ([1, 3], _) => continue, // fast authentication succeeded
+            // Not in the server's cache, as after a restart: it needs the password itself.
             ([1, 4], _) => prove(talk, CLEAR, &[], password)?,
             ([0xFE, rest @ ..], _) => {
                 let mut parts = rest.splitn(2, |byte| *byte == 0);
@@ -194,7 +194,7 @@ async fn log_in(
                 let given = parts.next().unwrap_or_default();
                 prove(talk, &way, given.strip_suffix(&[0]).unwrap_or(given), password)?
             }
-            _ => return Err(format!("it does not go on with the log-in: {}", told(&body))),
+            _ => return Err(format!("unexpected message during login: {}", told(&body))),
         };
         talk.say(&packet(number.wrapping_add(1), &answer)).await?;
     }
@@ -202,12 +202,11 @@ async fn log_in(
 
 fn unsafe_way(way: &str) -> String {
     format!(
-        "it wants the password by {way}, which others could read on the way: use `tls = true`, or the path of its \
-         socket as `address`"
+        "the server requires {way}, which would expose the password: use `tls = true`, or its socket path as `address`"
     )
 }
 
-/// Shows that we know the password, in the way that the server asks for.
+/// The authentication data for the plugin `way`.
 fn prove(talk: &Talk, way: &str, number: &[u8], password: &[u8]) -> Result<Vec<u8>, String> {
     let known = |one: &'static Algorithm, parts: &[&[u8]]| digest(one, &parts.concat());
     let mixed = |one: &[u8], other: &[u8]| -> Vec<u8> {
@@ -220,7 +219,7 @@ fn prove(talk: &Talk, way: &str, number: &[u8], password: &[u8]) -> Result<Vec<u
             let twice = known(&SHA1, &[once.as_ref()]);
             Ok(mixed(once.as_ref(), known(&SHA1, &[number, twice.as_ref()]).as_ref()))
         }
-        // Without that it would do only until the server's next restart.
+        // On an unencrypted connection, `CACHING` would work only until the server restarts.
         CACHING | CLEAR if !talk.is_private() => Err(unsafe_way(way)),
         CACHING => {
             let once = known(&SHA256, &[password]);
@@ -228,9 +227,7 @@ fn prove(talk: &Talk, way: &str, number: &[u8], password: &[u8]) -> Result<Vec<u
             Ok(mixed(once.as_ref(), known(&SHA256, &[twice.as_ref(), number]).as_ref()))
         }
         CLEAR => Ok([password, &[0]].concat()),
-        _ => Err(format!(
-            "it wants to know us by {way:?}, which is not known here; {NATIVE} and {CACHING} are"
-        )),
+        _ => Err(format!("the authentication plugin {way:?} is not supported; use {NATIVE} or {CACHING}")),
     }
 }
 
@@ -245,7 +242,7 @@ async fn ask(talk: &mut Talk, query: &str) -> Result<(), String> {
         let (_, body) = next(talk).await?;
         match body[0] {
             0xFF => return Err(Refusal::of(&body).map_or_else(|| told(&body), |refusal| refusal.words)),
-            0xFB if first => return Err("it wants a file from us".to_owned()),
+            0xFB if first => return Err("the server requested a local file".to_owned()),
             0 if first => return Ok(()), // nothing to read
             0xFE if body.len() < 9 => ends += 1,
             _ => {}

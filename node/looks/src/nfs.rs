@@ -1,4 +1,4 @@
-//! `nfs`: whether a file server answers calls that do nothing (RFC 5531).
+//! The `nfs` probe: sends the RPC NULL call (RFC 5531).
 
 use tasuki_core::monitor::LookError;
 
@@ -10,8 +10,8 @@ use crate::{
 
 pub(crate) const LOOK: Look = Look {
     name: "nfs",
-    doc: "an NFS server answers an empty call over TCP; nothing is mounted",
-    keys: &[REMOTE, port("Its port, if that is not 2049.")],
+    doc: "an NFS server answers the RPC NULL call over TCP; nothing is mounted",
+    keys: &[REMOTE, port("Its port; by default 2049.")],
     check: |given| Server::remote(given, PORTS).map(drop),
     rights: Rights::Few,
     run: |order, places| Box::pin(async move { talk::with(&order, &places, PORTS, converse).await }),
@@ -19,16 +19,15 @@ pub(crate) const LOOK: Look = Look {
 
 const PORTS: Ports = (2049, 2049);
 
-/// Numbers of what is asked: any one for the call, then version 2 of calls, NFS, its version 4, and nothing to do,
-/// by nobody.
+/// Transaction id, CALL, RPC version 2, the NFS program, version 4, procedure NULL, and no credentials.
 const CALL: [u32; 10] = [0x7461_7375, 0, 2, 100_003, 4, 0, 0, 0, 0, 0];
-/// Before the length of the last piece.
+/// The last-fragment bit of a record marker.
 const LAST: u32 = 1 << 31;
-/// No answer to this is longer.
+/// Maximum size of a response.
 const MOST: u32 = 1024;
 
 async fn converse(mut talk: Talk) -> Result<(), LookError> {
-    let what = format!("the answer of {}", talk.at());
+    let what = format!("the response from {}", talk.at());
     talk.step(what, ask).await
 }
 
@@ -47,16 +46,16 @@ async fn ask(talk: &mut Talk) -> Result<(), String> {
     judge(&numbers)
 }
 
-/// What stands in an answer: call, kind, whether it was let in, who answers, and what came of it.
+/// Checks a reply: transaction id, message type, reply status, verifier and accept status.
 fn judge(answer: &[u32]) -> Result<(), String> {
     let why = match answer {
-        [call, ..] if *call != CALL[0] => "it answers another call",
-        // The server has other versions of NFS.
+        [call, ..] if *call != CALL[0] => "wrong transaction ID",
+        // Success, or the server has only other NFS versions.
         [_, 1, 0, _, 0, 0 | 2, ..] => return Ok(()),
-        [_, 1, 0, _, 0, 1, ..] => "it has no NFS",
-        [_, 1, 0, _, 0, 5, ..] => "it has an error of its own",
-        [_, 1, 1, ..] => "it refuses the call",
-        _ => "it answers with something that is not known here",
+        [_, 1, 0, _, 0, 1, ..] => "the NFS program is unavailable",
+        [_, 1, 0, _, 0, 5, ..] => "RPC system error",
+        [_, 1, 1, ..] => "the call was denied",
+        _ => "unrecognised RPC reply",
     };
     Err(why.to_owned())
 }
@@ -81,15 +80,15 @@ mod tests {
             server.was_told(answer(&CALL)).await;
         }
         for (bad, why) in [
-            (vec![CALL[0], 1, 0, 0, 0, 1], "it has no NFS"),
-            (vec![CALL[0], 1, 1, 0, 2, 2], "it refuses the call"),
-            (vec![CALL[0], 1, 0, 0, 0, 5], "it has an error of its own"),
-            (vec![7, 1, 0, 0, 0, 0], "it answers another call"),
-            (vec![CALL[0], 1, 0], "it answers with something that is not known here"),
+            (vec![CALL[0], 1, 0, 0, 0, 1], "the NFS program is unavailable"),
+            (vec![CALL[0], 1, 1, 0, 2, 2], "the call was denied"),
+            (vec![CALL[0], 1, 0, 0, 0, 5], "RPC system error"),
+            (vec![7, 1, 0, 0, 0, 0], "wrong transaction ID"),
+            (vec![CALL[0], 1, 0], "unrecognised RPC reply"),
         ] {
             let server = serve("", move |_| answer(&bad)).await;
             let told = seen("nfs", server.at, &[], LIMIT).await;
-            assert_eq!(told, Err(format!("the answer of {}: {why}", server.at)));
+            assert_eq!(told, Err(format!("the response from {}: {why}", server.at)));
         }
     }
 

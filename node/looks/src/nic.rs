@@ -1,4 +1,4 @@
-//! `nic`: whether a network interface has a link.
+//! The `nic` probe: checks that a network interface has a link.
 
 use tasuki_core::{
     monitor::{LookAnswer, LookError, LookOrder},
@@ -12,18 +12,17 @@ use crate::{
     table::{Fault, Look, TEXT, key},
 };
 
-/// The name of these looks: who follows the machine's network can tell when one is worth it.
+/// The name of this probe type. The network watcher triggers these probes when a link changes.
 pub const NIC: &str = "nic";
 
 pub(crate) const LOOK: Look = Look {
     name: NIC,
-    doc: "a network interface is up and has a link; looked at each `interval`, and at once when the kernel tells of \
-          a change",
+    doc: "a network interface is up and has a link; checked every `interval`, and whenever the kernel reports a change",
     keys: &[BuiltIn { required: true, ..key("device", TEXT, "The interface, such as `eth0` or `bond0`.") }],
     check: |given| {
         let name = given.text("device");
         let wrong = name.is_empty() || name.len() > 15 || name.contains(['/', ':', ' ', '\0']);
-        let why = || "is no name of an interface".to_owned();
+        let why = || "is not a valid interface name".to_owned();
         if wrong {
             Err(Fault { key: "device", why: why(), expected: "a name such as `eth0`" })
         } else {
@@ -34,10 +33,10 @@ pub(crate) const LOOK: Look = Look {
     run: |order, places| Box::pin(look(order, places)),
 };
 
-/// In a thread: another program may keep the kernel's network configuration locked.
+/// Runs in a thread, because another program may hold the kernel's network configuration lock.
 async fn look(order: LookOrder, places: Places) -> Result<LookAnswer, LookError> {
     let device = order.what.text("device").to_owned();
-    let what = format!("asking for {device}");
+    let what = format!("looking up {device}");
     let linked = places.run(&what, order.limit, move || address::linked(&device));
     linked.await?.map(|()| LookAnswer::default()).map_err(|error| LookError::Failed(error.to_string()))
 }

@@ -1,4 +1,4 @@
-//! `oracle`: whether an Oracle database takes log-ins, and answers a query: asked by its own client, `sqlplus`.
+//! The `oracle` probe: checks through `sqlplus` that an Oracle database accepts a login and answers a query.
 
 use std::path::PathBuf;
 
@@ -20,20 +20,20 @@ use crate::{
 
 pub(crate) const LOOK: Look = Look {
     name: "oracle",
-    doc: "an Oracle database answers a log-in, and a query, through its client `sqlplus`",
+    doc: "an Oracle database answers a login and a query, through its client `sqlplus`",
     keys: &[
         BuiltIn {
             required: true,
-            ..key("database", TEXT, "Where it is: `//10.1.0.88/ORCL`, or a name that its client knows.")
+            ..key("database", TEXT, "The connect identifier: `//10.1.0.88/ORCL`, or a net service name.")
         },
         key("home", AttributeKind::Path, "The client's `ORACLE_HOME`; `sqlplus` from the `PATH` otherwise."),
         key(
             "user",
             TEXT,
-            "Who logs in. Without one, the database has to answer a log-in, and may refuse it and note that.",
+            "The user to log in as. Without one, the database only has to respond; it may refuse and log the login.",
         ),
         PASSWORD_FILE,
-        key("query", TEXT, "What is asked; it has to be answered without an error, and nothing is compared."),
+        key("query", TEXT, "A query that must complete without an error. Its result is not checked."),
     ],
     check,
     rights: Rights::Few,
@@ -48,31 +48,31 @@ fn check(given: &TypedConfig) -> Result<(), Fault> {
     };
     match () {
         () if odd("database", &[' ', '"', '\'', ';']) => {
-            fault("database", "is nothing that `sqlplus` could connect to", "`//10.1.0.88/ORCL`, or a name")
+            fault("database", "is not a valid connect identifier", "`//10.1.0.88/ORCL`, or a name")
         }
         () if odd("user", &[' ', '"', '\'', ';', '/', '@']) => {
-            fault("user", "is no name of a user", "only the name, such as `watch`")
+            fault("user", "is not a valid user name", "only the name, such as `watch`")
         }
         () if odd("query", &[]) => fault("query", "has more than one line", "one statement on one line"),
         () if text("user").is_empty() != text(PASSWORD_FILE.name).is_empty() => {
             let expected = "both `user` and `password_file`, or neither";
             let (key, why) = match text("user") {
-                "" => (PASSWORD_FILE.name, "is for who logs in: there is no `user`"),
+                "" => (PASSWORD_FILE.name, "is never used: there is no `user`"),
                 _ => ("user", "has no password"),
             };
             fault(key, why, expected)
         }
         () if text("user").is_empty() && !text("query").is_empty() => {
-            fault("query", "is for who logs in: there is no `user`", "`user = \"…\"` as well")
+            fault("query", "is never used: there is no `user`", "`user = \"…\"` as well")
         }
         () => Ok(()),
     }
 }
 
-/// What it prints when all has gone well. In two parts, so that an echo of what it is told is none.
+/// Printed on success. Split in two, so that an echo of the script does not match.
 const WELL: [&str; 2] = ["tasuki finds ", "it well"];
 
-/// What it is told.
+/// The script for `sqlplus`.
 fn script(given: &TypedConfig) -> Result<String, LookError> {
     let (user, password) = match given.text("user") {
         "" => (NOBODY, NOBODY),
@@ -80,7 +80,7 @@ fn script(given: &TypedConfig) -> Result<String, LookError> {
     };
     if password.contains('"') {
         return Err(LookError::NotRun(
-            "the password has a quotation mark in it, as none of Oracle's has".to_owned(),
+            "the password contains a quotation mark, which Oracle does not allow".to_owned(),
         ));
     }
     let role = if user.eq_ignore_ascii_case("sys") { " AS SYSDBA" } else { "" };
@@ -106,12 +106,12 @@ async fn look(order: LookOrder, places: Places) -> Result<LookAnswer, LookError>
     let client = Client {
         program,
         package: "Oracle's client",
-        // Quietly, with one try to log in, and without what would reach this server's files and programs.
+        // Silent, one login attempt, and no commands that reach local files or programs.
         arguments: ["-S", "-L", "-R", "3", "/nolog"].map(str::to_owned).to_vec(),
         environment,
         input: script(given)?,
     };
-    let what = format!("the answer of {}", given.text("database"));
+    let what = format!("the response from {}", given.text("database"));
     let ended = client.run(&what, &places, order.limit).await?;
     judge(&ended, given.text("user").is_empty())
         .map(|()| LookAnswer::default())
@@ -122,13 +122,13 @@ fn judge(ended: &Ended, anybody: bool) -> Result<(), String> {
     if ended.said.contains(&WELL.concat()) {
         return Ok(());
     }
-    // Nobody of that name, or nobody who may log in: it has looked.
+    // An unknown, locked or unprivileged user: the database has processed the login.
     if anybody && ["ORA-01017", "ORA-28000", "ORA-01045"].iter().any(|code| ended.said.contains(code)) {
         return Ok(());
     }
     let mut lines = ended.said.lines().map(str::trim).filter(|line| !line.is_empty());
     let first = lines.clone().find(|line| ["ORA-", "TNS-", "SP2-"].iter().any(|code| line.starts_with(code)));
-    Err(told(first.or_else(|| lines.next()).unwrap_or("it says nothing").as_bytes()))
+    Err(told(first.or_else(|| lines.next()).unwrap_or("no output").as_bytes()))
 }
 
 #[cfg(test)]
@@ -143,7 +143,7 @@ mod tests {
         talk::mock::{LIMIT, settings, text},
     };
 
-    /// A client that keeps what it is told, and says what a real one would.
+    /// Probes through a fake `sqlplus` that records its input and prints `says`.
     async fn seen(says: &str, own: &[(&str, &str)]) -> (Result<(), String>, String) {
         let home = tempfile::tempdir().unwrap();
         let (folder, asked) = (home.path().join("bin"), home.path().join("asked"));
@@ -181,11 +181,11 @@ mod tests {
         let refusal = "ERROR:\nORA-01017: invalid username/password; logon denied\n\nSP2-0640: Not connected";
         assert_eq!(seen(refusal, &[]).await.0, Ok(()));
         let why = seen(refusal, &[("user", "watch"), ("password", "pencil")]).await.0.unwrap_err();
-        let at = "the answer of //10.1.0.88/ORCL: ";
+        let at = "the response from //10.1.0.88/ORCL: ";
         assert_eq!(why, format!("{at}\"ORA-01017: invalid username/password; logon denied\""));
         let why = seen("ERROR:\nORA-01034: ORACLE not available", &[]).await.0.unwrap_err();
         assert_eq!(why, format!("{at}\"ORA-01034: ORACLE not available\""));
-        assert_eq!(seen("", &[]).await.0, Err(format!("{at}\"it says nothing\"")));
+        assert_eq!(seen("", &[]).await.0, Err(format!("{at}\"no output\"")));
     }
 
     #[test]

@@ -1,5 +1,6 @@
-//! Passwords that monitors log in with. They are in files that only the node's user reads, and the helper that talks
-//! with strangers has no such rights: so the other helper reads them, and they go with the order.
+//! Passwords for probes that log in. Only the node's user can read their files, and the helper that talks to
+//! the network is unprivileged. So the privileged helper reads the password, and the node adds it to the
+//! request.
 
 use std::{collections::BTreeMap, fs::File, io::Read as _};
 
@@ -15,27 +16,27 @@ use crate::{
     table::{Look, key},
 };
 
-/// The key of a monitor that logs in. Its look finds the password itself as `password`.
+/// The key of a monitor that logs in. Its probe receives the password as the value `password`.
 pub(crate) const PASSWORD_FILE: BuiltIn = key(
     "password_file",
     AttributeKind::Path,
     "A file with the password on its first line; only the node has to be able to read it.",
 );
 
-/// No monitor: reads a password.
+/// Not a monitor type: reads a password file.
 pub(crate) const LOOK: Look = Look {
     name: "password",
-    doc: "a file has a password in it",
+    doc: "a file contains a password",
     keys: &[],
     check: |_| Ok(()),
     rights: Rights::Node,
     run: |order, places| Box::pin(look(order, places)),
 };
 
-/// Nobody has a longer one.
+/// Bound on a password's length, in bytes.
 const MOST: u64 = 4096;
 
-/// How the password is read that a look needs, if it needs one.
+/// The request that reads the password for `order`, if it needs one.
 pub(crate) fn reading(order: &LookOrder) -> Option<LookOrder> {
     let file = order.what.values.get(PASSWORD_FILE.name)?.clone();
     let values = BTreeMap::from([(PASSWORD_FILE.name.to_owned(), file)]);
@@ -59,7 +60,7 @@ fn read(file: &str) -> Result<String, String> {
     match String::from_utf8(line) {
         Ok(line) if line.is_empty() => Err(wrong(&"the first line is empty")),
         Ok(line) if line.len() < MOST as usize && !line.contains('\0') => Ok(line),
-        _ => Err(wrong(&"the first line is no text that could be one")),
+        _ => Err(wrong(&"the first line is too long or is not text")),
     }
 }
 
@@ -77,7 +78,7 @@ mod tests {
         talk::mock::{LIMIT, order, serve, text},
     };
 
-    /// No test, but what a helper does that the last test starts, with the rights that it is told after its name.
+    /// Not a test: the helper process for the last test. Its rights are the argument after the marker.
     #[test]
     #[ignore = "a role, for the test below"]
     fn plays_a_helper() {
@@ -119,7 +120,7 @@ mod tests {
         let file = folder.path().join("password");
         fs::write(&file, "pencil\n").unwrap();
         fs::set_permissions(&file, fs::Permissions::from_mode(0o600)).unwrap();
-        // It asks for a log-in by SCRAM, which begins only where there is a password.
+        // The server asks for SCRAM, which the client begins only if it has a password.
         let asks = b"R\0\0\0\x17\0\0\0\x0ASCRAM-SHA-256\0\0";
         let server = serve("", move |asked| match asked {
             [b'p', ..] => &b"E\0\0\0\x0DC28P01\0\0\0"[..],
@@ -128,7 +129,7 @@ mod tests {
         .await;
         let own = [("user", text("watch")), ("password_file", text(file.to_str().unwrap()))];
         let why = looks.look(order("postgresql", server.at, &own, LIMIT)).await.unwrap_err();
-        assert!(matches!(&why, LookError::Failed(why) if why.starts_with("the log-in at ")), "{why}");
+        assert!(matches!(&why, LookError::Failed(why) if why.starts_with("the login at ")), "{why}");
         assert!(server.told().windows(13).any(|part| part == b"SCRAM-SHA-256"));
         fs::remove_file(&file).unwrap();
         let why = looks.look(order("postgresql", server.at, &own, LIMIT)).await.unwrap_err();

@@ -1,5 +1,5 @@
-//! Work that no signal ends: reading from a disk or a mount that does not answer. Each thing has one place, so
-//! that what hangs is waited for once, however often it is looked at; and there are only so many places.
+//! Limits work that may hang in uninterruptible I/O, such as a read from a dead disk or mount. Each target
+//! has one slot, so repeated probes do not pile up on it, and the number of slots is bounded.
 
 use std::{
     collections::BTreeMap,
@@ -11,21 +11,21 @@ use tasuki_core::monitor::LookError;
 use tasuki_system::patience::within;
 use tokio::{sync::Notify, task::spawn_blocking};
 
-/// More than this never hang at a time.
+/// Maximum slots in use at a time.
 pub const MOST: usize = 128;
 
-/// The places of one helper.
+/// The slots of one helper.
 #[derive(Clone, Debug, Default)]
 pub struct Places(Arc<Inner>);
 
 #[derive(Debug, Default)]
 struct Inner {
-    /// Since when each is taken.
+    /// When each slot was taken, by key.
     taken: Mutex<BTreeMap<String, Instant>>,
     freed: Notify,
 }
 
-/// One place, free again when this is dropped.
+/// A slot, released on drop.
 #[derive(Debug)]
 pub struct Place {
     places: Places,
@@ -44,22 +44,22 @@ impl Places {
         self.0.taken.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// How many are taken.
+    /// The number of slots in use.
     #[must_use]
     pub fn count(&self) -> usize {
         self.taken().len()
     }
 
-    /// Takes the place of `key`, and waits for it at most `limit`.
+    /// Takes the slot for `key`, waiting at most `limit`.
     ///
     /// # Errors
-    /// When what was begun there before has not ended; when too many others have not.
+    /// If earlier work still holds that slot, or all slots are in use.
     pub async fn take(&self, key: String, what: &str, limit: Duration) -> Result<Place, LookError> {
         let mut why = Ok(());
         let taking = async {
             loop {
                 let mut freed = std::pin::pin!(self.0.freed.notified());
-                freed.as_mut().enable(); // what is freed from here on is heard of
+                freed.as_mut().enable(); // so that no release is missed
                 why = self.try_take(&key, what);
                 if why.is_ok() {
                     return;
@@ -75,20 +75,20 @@ impl Places {
         let mut taken = self.taken();
         if let Some(since) = taken.get(key) {
             let seconds = since.elapsed().as_secs();
-            let why = format!("{what}: an earlier look began {seconds} s ago and does not end");
+            let why = format!("{what}: an earlier check began {seconds} s ago and has not returned");
             return Err(LookError::Failed(why));
         }
         if taken.len() >= MOST {
-            return Err(LookError::Late(format!("{MOST} looks hang that nothing ends")));
+            return Err(LookError::Late(format!("{MOST} health checks are hung and cannot be cancelled")));
         }
         taken.insert(key.to_owned(), Instant::now());
         Ok(())
     }
 
-    /// Does in a thread what may wait for a disk. It is left there when its time is over, and keeps its place.
+    /// Runs blocking work in a thread. After a timeout the thread is left running, and keeps its slot.
     ///
     /// # Errors
-    /// When it takes longer than `limit`, or has no place.
+    /// If the work takes longer than `limit`, or gets no slot.
     pub async fn run<T: Send + 'static>(
         &self,
         what: &str,
@@ -126,7 +126,7 @@ mod tests {
         for _ in 0..3 {
             let again = places.run("reading /mnt", SHORT, || unreachable!("not beside the first")).await;
             let again: Result<(), LookError> = again;
-            assert!(matches!(again, Err(LookError::Failed(why)) if why.contains("does not end")));
+            assert!(matches!(again, Err(LookError::Failed(why)) if why.contains("has not returned")));
         }
         assert_eq!(places.count(), 1);
         assert_eq!(places.run("reading /srv", SHORT, || 7).await, Ok(7), "others go on");

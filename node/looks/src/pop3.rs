@@ -1,4 +1,4 @@
-//! `pop3`: whether a server of mailboxes takes commands.
+//! The `pop3` probe: checks that a POP3 server accepts commands.
 
 use tasuki_core::monitor::LookError;
 
@@ -10,8 +10,8 @@ use crate::{
 
 pub(crate) const LOOK: Look = Look {
     name: "pop3",
-    doc: "a POP3 server greets, and answers `QUIT`; nobody logs in",
-    keys: &talk::keys("Its port, if that is not 110, or 995 with `tls`."),
+    doc: "a POP3 server sends its greeting and answers `QUIT`, without a login",
+    keys: &talk::keys("Its port; by default 110, or 995 with `tls`."),
     check: |given| Server::of(given, PORTS).map(drop),
     rights: Rights::Few,
     run: |order, places| Box::pin(async move { talk::with(&order, &places, PORTS, converse).await }),
@@ -21,7 +21,7 @@ const PORTS: Ports = (110, 995);
 
 const LINE: Manner = Manner { tag: "", ends: |_, _| true, well: |line| line.starts_with("+OK") };
 
-/// `NOOP` is only for who has logged in.
+/// Sends `QUIT`, because `NOOP` needs a login.
 async fn converse(talk: Talk) -> Result<(), LookError> {
     let mut talk = talk.secured().await?;
     talk.greeting(LINE).await?;

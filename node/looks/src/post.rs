@@ -1,4 +1,4 @@
-//! `post`: whether a web server takes what it is sent. No monitor: people are told of alerts by it.
+//! `post`: sends an alert to a webhook. It runs like a probe, but is not a monitor type.
 
 use tasuki_core::{config::Value, monitor::LookOrder};
 
@@ -6,14 +6,14 @@ use crate::{http, rights::Rights, table::Look};
 
 pub(crate) const LOOK: Look = Look {
     name: "post",
-    doc: "a web server takes what it is sent",
+    doc: "a web server accepts a POST request",
     keys: &[],
     check: |_| Ok(()),
     rights: Rights::Few,
     run: |order, places| Box::pin(http::look(with_url(order), places)),
 };
 
-/// An address that is secret comes as a password does.
+/// A secret URL is read from a file, and so arrives as `password`.
 fn with_url(mut order: LookOrder) -> LookOrder {
     if let Some(url @ Value::String(_)) = order.what.values.remove("password") {
         order.what.values.insert("url".to_owned(), url);

@@ -1,4 +1,4 @@
-//! `postgresql`: whether a PostgreSQL takes log-ins, and answers a query.
+//! The `postgresql` probe: checks that PostgreSQL accepts a login and answers a query.
 
 mod scram;
 
@@ -13,8 +13,8 @@ use crate::{
 
 pub(crate) const LOOK: Look = Look {
     name: "postgresql",
-    doc: "a PostgreSQL answers a log-in, and a query",
-    keys: &database::keys("Its port, if that is not 5432."),
+    doc: "PostgreSQL answers a login and a query",
+    keys: &database::keys("Its port; by default 5432."),
     check: |given| database::check(given, PORTS),
     rights: Rights::Few,
     run: |order, places| Box::pin(async move { database::look(&order, &places, PORTS, converse).await }),
@@ -29,10 +29,10 @@ async fn converse(mut talk: Talk, login: Option<Login>) -> Result<(), LookError>
     let login = login.as_ref();
     let at = talk.at().to_owned();
     if talk.wants_tls() {
-        talk.step(format!("the answer of {at} to the wish for TLS"), wish_for_tls).await?;
+        talk.step(format!("the TLS request to {at}"), wish_for_tls).await?;
         talk = talk.secured().await?;
     }
-    let ready = talk.step(format!("the log-in at {at}"), |talk| log_in(talk, login)).await?;
+    let ready = talk.step(format!("the login at {at}"), |talk| log_in(talk, login)).await?;
     if let Some(login) = login.filter(|login| !login.query.is_empty()) {
         talk.step(format!("the query at {at}"), |talk| ask(talk, &login.query)).await?;
     }
@@ -42,12 +42,12 @@ async fn converse(mut talk: Talk, login: Option<Login>) -> Result<(), LookError>
     Ok(())
 }
 
-/// A message: its kind, the length of the rest, and the rest.
+/// Encodes a message: type, length and body.
 fn message(kind: u8, body: &[u8]) -> Vec<u8> {
     [&[kind][..], &length(body), body].concat()
 }
 
-/// The length of a body with itself.
+/// The length field, which counts itself.
 fn length(body: &[u8]) -> [u8; 4] {
     u32::try_from(body.len() + 4).unwrap_or(u32::MAX).to_be_bytes()
 }
@@ -57,13 +57,13 @@ async fn wish_for_tls(talk: &mut Talk) -> Result<(), String> {
     talk.say(&[length(&wish), wish].concat()).await?;
     match talk.peek::<1>().await? {
         [b'S'] => talk.take(1).await.map(drop),
-        [b'N'] => Err("it has none".to_owned()),
+        [b'N'] => Err("the server does not support TLS".to_owned()),
         [b'E'] => Err(Refusal::read(&next(talk).await?.1).words),
         _ => Err(talk.strange("PostgreSQL").await),
     }
 }
 
-/// The kind and the length of what comes next.
+/// The type and length of the next message.
 async fn head(talk: &mut Talk) -> Result<(u8, usize), String> {
     let [kind, length @ ..] = talk.peek::<5>().await?;
     let length = u32::from_be_bytes(length) as usize;
@@ -79,10 +79,10 @@ async fn next(talk: &mut Talk) -> Result<(u8, Vec<u8>), String> {
     Ok((kind, talk.take(length + 1).await?.split_off(5)))
 }
 
-/// What the server says against something.
+/// An `ErrorResponse`.
 struct Refusal {
     code: String,
-    /// As its own clients show it.
+    /// Formatted as PostgreSQL's clients show it.
     words: String,
 }
 
@@ -97,13 +97,14 @@ impl Refusal {
         Self { code: field(b'C'), words }
     }
 
-    /// It is about who asks, so the server is well. What it says while it starts or is full is not.
+    /// Whether the user or database was refused, which shows that the server is healthy. "Starting up" and
+    /// "too many clients" do not.
     fn is_personal(&self) -> bool {
         ["28", "3D"].iter().any(|class| self.code.starts_with(class))
     }
 }
 
-/// Logs in, or sees that one could; whether that went through to the end.
+/// Logs in. Returns `false` if there is no `user` and the server wants credentials, which counts as healthy.
 async fn log_in(talk: &mut Talk, login: Option<&Login>) -> Result<bool, String> {
     let mut body = VERSION_3.to_be_bytes().to_vec();
     let mut pair = |key: &str, value: &str| {
@@ -123,10 +124,10 @@ async fn log_in(talk: &mut Talk, login: Option<&Login>) -> Result<bool, String> 
         let (kind, body) = next(talk).await?;
         match (kind, login) {
             (b'R', login) => {
-                let (way, more) = body.split_first_chunk::<4>().ok_or("it asks for nothing that is known")?;
+                let (way, more) = body.split_first_chunk::<4>().ok_or("malformed authentication request")?;
                 match (u32::from_be_bytes(*way), login) {
                     (0, _) => {}
-                    (_, None) => return Ok(false), // it wants to know more: it is well
+                    (_, None) => return Ok(false), // it asks for credentials, so it is healthy
                     (way, Some(login)) => prove(talk, way, more, &login.password).await?,
                 }
             }
@@ -138,24 +139,26 @@ async fn log_in(talk: &mut Talk, login: Option<&Login>) -> Result<bool, String> 
                 return Err(refusal.words);
             }
             (b'Z', _) => return Ok(true),
-            _ => {} // settings and news
+            _ => {} // parameters and notices
         }
     }
 }
 
-/// Shows that we know the password, in the way that the server asks for.
+/// Authenticates with the method `way` that the server requested.
 async fn prove(talk: &mut Talk, way: u32, more: &[u8], password: &[u8]) -> Result<(), String> {
     let name = match way {
-        _ if password.is_empty() => return Err("it wants a password: there is no `password_file`".to_owned()),
+        _ if password.is_empty() => {
+            return Err("a password is required: there is no `password_file`".to_owned());
+        }
         3 if talk.is_private() => return talk.say(&message(b'p', &[password, &[0]].concat())).await,
         10 if more.split(|byte| *byte == 0).any(|name| name == scram::NAME) => {
             return prove_by_scram(talk, password).await;
         }
-        3 => "as it is, for everybody on the way to read (`tls = true` would do)",
-        5 => "by MD5",
-        _ => "in a way that is not known here",
+        3 => "in clear text (which needs `tls = true`)",
+        5 => "as an MD5 hash",
+        _ => "by a method that is not supported",
     };
-    Err(format!("it wants the password {name}; `scram-sha-256` is possible"))
+    Err(format!("the server requires the password {name}; use `scram-sha-256`"))
 }
 
 async fn prove_by_scram(talk: &mut Talk, password: &[u8]) -> Result<(), String> {
@@ -168,7 +171,7 @@ async fn prove_by_scram(talk: &mut Talk, password: &[u8]) -> Result<(), String> 
     talk.say(&message(b'p', answer.as_bytes())).await?;
     match scram_step(talk, 12).await? == expected {
         true => Ok(()),
-        false => Err("it does not know the password itself: it is another server".to_owned()),
+        false => Err("invalid SCRAM server signature: the server does not know the password".to_owned()),
     }
 }
 
@@ -178,7 +181,7 @@ async fn scram_step(talk: &mut Talk, step: u32) -> Result<String, String> {
             String::from_utf8(body[4..].to_vec()).map_err(|error| error.to_string())
         }
         (b'E', body) => Err(Refusal::read(&body).words),
-        (_, body) => Err(format!("it does not go on with the log-in: {}", told(&body))),
+        (_, body) => Err(format!("unexpected message during login: {}", told(&body))),
     }
 }
 
@@ -191,7 +194,7 @@ async fn ask(talk: &mut Talk, query: &str) -> Result<(), String> {
         }
         match next(talk).await? {
             (b'E', body) => return Err(Refusal::read(&body).words),
-            (b'G', _) => return Err("it waits for data to copy".to_owned()),
+            (b'G', _) => return Err("the server is waiting for COPY data".to_owned()),
             (b'Z', _) => return Ok(()),
             _ => {}
         }

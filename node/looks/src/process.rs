@@ -1,4 +1,4 @@
-//! `process`: whether as many processes run as should.
+//! The `process` probe: checks the number of running processes of a program.
 
 use std::{fs, io};
 
@@ -17,7 +17,7 @@ use crate::{
 
 pub(crate) const LOOK: Look = Look {
     name: "process",
-    doc: "as many processes of a program run as should, whoever started them",
+    doc: "the expected number of processes of a program is running, started by Tasuki or not",
     keys: &[
         BuiltIn {
             required: true,
@@ -28,11 +28,11 @@ pub(crate) const LOOK: Look = Look {
                  anything.",
             )
         },
-        BuiltIn { default: Preset::Number(1), ..number("least", "So many run at least.") },
-        number("most", "So many run at most."),
+        BuiltIn { default: Preset::Number(1), ..number("least", "The minimum number of processes.") },
+        number("most", "The maximum number of processes."),
     ],
     check: |given| Wanted::of(given).map(drop),
-    // Some systems show everybody only their own.
+    // With `hidepid`, an unprivileged user sees only its own processes.
     rights: Rights::Node,
     run: |order, places| Box::pin(look(order, places)),
 };
@@ -41,7 +41,7 @@ const fn number(name: &'static str, doc: &'static str) -> BuiltIn {
     BuiltIn { range: Some((0, 1 << 22)), ..key(name, AttributeKind::Value(ValueKind::Integer), doc) }
 }
 
-/// The kernel keeps no more of a name.
+/// The kernel truncates `comm` to this length.
 const NAME: usize = 15;
 
 /// Which processes, and how many.
@@ -61,17 +61,17 @@ impl Wanted {
             return Err(Fault { key: "program", why, expected: "a name such as `nginx`" });
         }
         if least == 0 && most.is_none() {
-            let why = "is always so".to_owned();
+            let why = "is 0, so the check can never fail".to_owned();
             return Err(Fault { key: "least", why, expected: "1 or more, or `most` as well" });
         }
         if most.is_some_and(|most| most < least) {
             let why = format!("is less than `least`, {least}");
-            return Err(Fault { key: "most", why, expected: "as many or more" });
+            return Err(Fault { key: "most", why, expected: "a number no lower than `least`" });
         }
         Ok(Self { program, least, most })
     }
 
-    /// Whether a process is one of them: by its name, and its words as it was called or calls itself.
+    /// Whether a process matches, by its `comm` or its command line.
     fn is(&self, name: &str, words: &str) -> bool {
         let program = self.program.as_str();
         if program.contains('*') {
@@ -97,7 +97,7 @@ impl Wanted {
     }
 }
 
-/// Whether a text is like a pattern in which `*` stands for anything.
+/// Matches a pattern in which `*` stands for any text.
 fn fits(pattern: &str, text: &str) -> bool {
     let Some((begin, rest)) = pattern.split_once('*') else { return pattern == text };
     let Some(mut text) = text.strip_prefix(begin) else { return false };
@@ -117,7 +117,7 @@ async fn look(order: LookOrder, places: Places) -> Result<LookAnswer, LookError>
         let found = count(&wanted)?;
         io::Result::Ok(wanted.judge(found))
     });
-    // The words of a process that waits for a dead disk are not to be had, and say nothing of the others.
+    // Reading the command line of a process that waits for a dead disk can hang. That is not a failed check.
     let late = |error: &dyn std::fmt::Display| LookError::Late(error.to_string());
     let judged = counted.await.map_err(|error| late(&error))?.map_err(|error| late(&error))?;
     judged.map(|()| LookAnswer::default()).map_err(LookError::Failed)
@@ -148,7 +148,7 @@ mod tests {
         talk::mock::{LIMIT, settings, text},
     };
 
-    /// Ends with its test.
+    /// Killed on drop.
     struct Sleeps(Child);
 
     impl Sleeps {
@@ -172,7 +172,7 @@ mod tests {
 
     #[tokio::test]
     async fn processes_are_counted_by_what_they_were_called_with() {
-        // Nobody else sleeps for so long.
+        // A duration unique to this test.
         let seconds = format!("{}.25", 40_000_000 + std::process::id());
         let (whole, part) = (format!("sleep {seconds}"), format!("*ee*{seconds}"));
         assert_eq!(seen(&whole, 1, 9).await, Err(format!("0 processes of {whole} instead of 1 to 9")));

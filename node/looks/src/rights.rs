@@ -1,4 +1,4 @@
-//! What a helper may do.
+//! The privileges of helper processes.
 
 use std::fmt::Display;
 
@@ -7,20 +7,20 @@ use rustix::thread::{
     CapabilitySet, CapabilitySets, capabilities, set_capabilities, set_keep_capabilities, set_no_new_privs,
 };
 
-/// Whom files that nobody owns belong to, on every Linux.
+/// The id of the user `nobody`, the kernel's overflow id.
 const NOBODY: u32 = 65534;
 
-/// What a kind of look needs.
+/// The privileges that a probe type needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rights {
-    /// Nobody's, and ICMP echoes.
+    /// The user `nobody`, with `CAP_NET_RAW` for ICMP.
     Few,
     /// The node's own.
     Node,
 }
 
 impl Rights {
-    /// As the helper is told.
+    /// The helper's command-line argument.
     pub(crate) fn word(self) -> &'static str {
         match self {
             Self::Few => "few",
@@ -29,8 +29,8 @@ impl Rights {
     }
 }
 
-/// Gives up everything but ICMP echoes, for this process and what it starts. To be called before there is a
-/// second thread.
+/// Drops all privileges but `CAP_NET_RAW`, for this process and its children. Must be called before a second
+/// thread exists.
 pub(crate) fn give_up() -> Result<(), String> {
     let failed = |step: &'static str| move |error: &dyn Display| format!("{step}: {error}");
     let kept = capabilities(None).map_err(|error| failed("capabilities")(&error))?.permitted;

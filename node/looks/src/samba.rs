@@ -1,4 +1,4 @@
-//! `samba`: whether a file server for Windows answers, and a share of it can be entered.
+//! The `samba` probe: checks that an SMB server negotiates a dialect, or that a share is accessible.
 
 use std::time::Duration;
 
@@ -18,13 +18,12 @@ use crate::{
 
 pub(crate) const LOOK: Look = Look {
     name: "samba",
-    doc: "a Samba or Windows server answers the beginning of a conversation by SMB 2 or 3; with `share`, that can be \
-          entered by `smbclient`",
+    doc: "a Samba or Windows server answers an SMB 2 or 3 negotiation; with `share`, `smbclient` can access it",
     keys: &[
         REMOTE,
-        port("Its port, if that is not 445."),
-        key("share", TEXT, "The share that is entered."),
-        key("user", TEXT, "Who enters it; a guest otherwise."),
+        port("Its port; by default 445."),
+        key("share", TEXT, "The share to access."),
+        key("user", TEXT, "The user to log in as. Without one, guest access is used."),
         PASSWORD_FILE,
     ],
     check,
@@ -33,11 +32,11 @@ pub(crate) const LOOK: Look = Look {
 };
 
 const PORTS: Ports = (445, 445);
-/// Versions 2.0.2, 2.1, 3.0 and 3.0.2; one that wants a later one says so.
+/// Dialects 2.0.2, 2.1, 3.0 and 3.0.2. A server that requires a later one answers `STATUS_NOT_SUPPORTED`.
 const VERSIONS: [u16; 4] = [0x0202, 0x0210, 0x0300, 0x0302];
-/// What each message begins with.
+/// The protocol id at the start of each message.
 const MARK: &[u8] = b"\xFESMB";
-/// No answer to this is longer.
+/// Maximum size of a response.
 const MOST: usize = 1 << 16;
 const HEAD: usize = 64;
 
@@ -56,10 +55,10 @@ fn check(given: &TypedConfig) -> Result<(), Fault> {
         return fault("user", "has no password", "`password_file = \"…\"` as well");
     }
     if text("share").contains(['/', '\\', '"']) || text("share").chars().any(char::is_control) {
-        return fault("share", "is no name of a share", "only its name, such as `files`");
+        return fault("share", "is not a valid share name", "only its name, such as `files`");
     }
     if text("user").contains('%') || text("user").chars().any(char::is_control) {
-        return fault("user", "is no name of a user", "a name such as `watch` or `SHOP\\watch`");
+        return fault("user", "is not a valid user name", "a name such as `watch` or `SHOP\\watch`");
     }
     Ok(())
 }
@@ -72,11 +71,11 @@ async fn look(order: LookOrder, places: Places) -> Result<LookAnswer, LookError>
 }
 
 async fn converse(mut talk: Talk) -> Result<(), LookError> {
-    let what = format!("the answer of {}", talk.at());
+    let what = format!("the response from {}", talk.at());
     talk.step(what, begin).await
 }
 
-/// Says which versions we would speak. What is chosen matters to nobody.
+/// Sends NEGOTIATE. The chosen dialect does not matter.
 async fn begin(talk: &mut Talk) -> Result<(), String> {
     let bytes = |numbers: &[u16]| numbers.iter().flat_map(|number| number.to_le_bytes()).collect::<Vec<_>>();
     let (credit, signing) = (1, 1);
@@ -92,8 +91,8 @@ async fn begin(talk: &mut Talk) -> Result<(), String> {
     let answer = talk.take(4 + HEAD).await?;
     let status = u32::from_le_bytes([answer[12], answer[13], answer[14], answer[15]]);
     match status {
-        0 | 0xC000_00BB => Ok(()), // well, or by none of these versions
-        _ => Err(format!("it refuses with status {status:#010x}")),
+        0 | 0xC000_00BB => Ok(()), // success, or no common dialect
+        _ => Err(format!("negotiation failed with status {status:#010x}")),
     }
 }
 
@@ -113,7 +112,7 @@ async fn enter(share: &str, order: &LookOrder, places: &Places) -> Result<LookAn
         environment: if user.is_empty() { Vec::new() } else { vec![("PASSWD_FD", "0".into())] },
         input: format!("{password}\n"),
     };
-    let what = format!("entering {path}");
+    let what = format!("accessing {path}");
     let ended = client.run(&what, places, order.limit).await?;
     if ended.well {
         return Ok(LookAnswer::default());
@@ -143,7 +142,10 @@ mod tests {
         }
         let full = serve("", |_| answer(0xC000_009A)).await;
         let why = seen("samba", full.at, &[], LIMIT).await;
-        assert_eq!(why, Err(format!("the answer of {}: it refuses with status 0xc000009a", full.at)));
+        assert_eq!(
+            why,
+            Err(format!("the response from {}: negotiation failed with status 0xc000009a", full.at))
+        );
     }
 
     #[test]

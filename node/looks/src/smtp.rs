@@ -1,4 +1,4 @@
-//! `smtp`: whether a mail server takes commands.
+//! The `smtp` probe: checks that a mail server accepts commands.
 
 use crate::{
     rights::Rights,
@@ -8,8 +8,8 @@ use crate::{
 
 pub(crate) const LOOK: Look = Look {
     name: "smtp",
-    doc: "a mail server greets, and answers `NOOP`; nothing is sent",
-    keys: &talk::keys("Its port, if that is not 25, or 465 with `tls`."),
+    doc: "a mail server sends its greeting and answers `NOOP`; nothing is sent",
+    keys: &talk::keys("Its port; by default 25, or 465 with `tls`."),
     check: |given| Server::of(given, PORTS).map(drop),
     rights: Rights::Few,
     run: |order, places| {
@@ -46,7 +46,7 @@ mod tests {
         assert_eq!(why, format!("the greeting of {}: {said}", full.at));
         let ends = serve("220 ready\r\n", |_| "421 4.3.0 Out of disk\r\n").await;
         let why = seen("smtp", ends.at, &[], LIMIT).await.unwrap_err();
-        assert_eq!(why, format!("the answer of {} to NOOP: \"421 4.3.0 Out of disk\"", ends.at));
+        assert_eq!(why, format!("the response from {} to NOOP: \"421 4.3.0 Out of disk\"", ends.at));
     }
 
     #[tokio::test]

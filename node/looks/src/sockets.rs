@@ -1,6 +1,6 @@
-//! Connections for looks that are over soon. Each is a new one, from a port of its own. Only the kernel's socket behind it
-//! is used again where the server has ended the connection: to make one and to take it down is a quarter of what such a look
-//! costs the kernel.
+//! Short-lived TCP connections for probes. Each is a new connection from a new port, but the socket is reused
+//! if the server closed first: creating and destroying a socket is a quarter of the kernel's cost for such a
+//! probe.
 
 use std::{cell::RefCell, io, net::SocketAddr, os::fd::OwnedFd};
 
@@ -10,15 +10,14 @@ use rustix::{
 };
 use tokio::{io::Interest, net::TcpStream};
 
-/// So many are kept between looks, of all that have looked at about the same time.
+/// Maximum idle sockets per thread.
 const KEPT: usize = 64;
 
 thread_local! {
-    /// Those for IPv4, connected to nothing.
+    /// Unconnected IPv4 sockets.
     static IDLE: RefCell<Vec<OwnedFd>> = const { RefCell::new(Vec::new()) };
 }
 
-/// A connection to a server.
 #[derive(Debug)]
 pub(crate) struct Connection {
     pub(crate) stream: TcpStream,
@@ -26,7 +25,7 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    /// For a request that is sent at once.
+    /// Connects, for a request that is sent immediately.
     pub(crate) async fn to(server: SocketAddr) -> io::Result<Self> {
         let is_ipv4 = server.is_ipv4();
         let idle = if is_ipv4 { IDLE.with_borrow_mut(Vec::pop) } else { None };
@@ -34,14 +33,14 @@ impl Connection {
             Some(socket) => socket,
             None => new(is_ipv4)?,
         };
-        // The request, which comes at once, also says that the connection stands: that spares a packet.
+        // Delay the handshake's last ACK, so that the request carries it. That saves a packet.
         let _it_costs_more = sockopt::set_tcp_quickack(&socket, false);
         match rustix::net::connect(&socket, &server) {
             Ok(()) | Err(Errno::INPROGRESS) => {}
             Err(error) => return Err(error.into()),
         }
         let stream = TcpStream::from_std(socket.into())?;
-        // Only a connection that has failed is closed already: of the others nothing has to be asked.
+        // Only a failed connection is closed already, so the others need no `SO_ERROR` call.
         if stream.ready(Interest::WRITABLE).await?.is_write_closed()
             && let Some(error) = stream.take_error()?
         {
@@ -50,8 +49,8 @@ impl Connection {
         Ok(Self { stream, is_ipv4 })
     }
 
-    /// Where the server has ended the connection by now, one last packet ends it here, and neither side has to remember it
-    /// for a minute.
+    /// If the server has closed its side, resets the connection, so that neither side keeps it in
+    /// `TIME_WAIT`.
     pub(crate) async fn hang_up(self) {
         let has_ended = tokio::select! {
             biased;
@@ -90,7 +89,7 @@ mod tests {
 
     use super::*;
 
-    /// Asks, hears the answer and hangs up: the socket that was used, and the port that the server saw.
+    /// Runs one exchange. Returns the socket that was used, and the port that the server saw.
     async fn ask(listener: &TcpListener, answer: &[u8]) -> (RawFd, u16) {
         let mut connection = Connection::to(listener.local_addr().unwrap()).await.unwrap();
         let socket = connection.stream.as_raw_fd();
@@ -144,7 +143,7 @@ mod tests {
             let refused = Connection::to(at).await.unwrap_err();
             assert_eq!(refused.kind(), io::ErrorKind::ConnectionRefused);
         }
-        // What was refused is not kept; what comes after is well again.
+        // A socket whose connection was refused is not reused.
         let again = TcpListener::bind("127.0.0.1:0").await.unwrap();
         ask(&again, b"").await;
     }

@@ -1,5 +1,5 @@
-//! The kinds of looks. The configuration reads, checks and writes `[[monitor]]` by this table, and helpers
-//! look by it.
+//! The table of probe types. The configuration parses, validates and writes `[[monitor]]` by it, and helpers
+//! dispatch by it.
 
 use std::pin::Pin;
 
@@ -14,7 +14,7 @@ use crate::{
     places::Places, pop3, post, postgresql, process, rights::Rights, samba, smtp, tcp,
 };
 
-/// Every kind there is.
+/// All probe types.
 pub const LOOKS: &[Look] = &[
     ip::LOOK,
     exec::LOOK,
@@ -41,48 +41,48 @@ pub const LOOKS: &[Look] = &[
     multi::LOOK,
 ];
 
-/// One kind of look.
+/// A probe type.
 #[derive(Debug)]
 pub struct Look {
-    /// Its name, which is the monitor's `type`.
+    /// The monitor's `type`.
     pub name: &'static str,
-    /// What is well by it.
+    /// The condition that counts as healthy, for the configuration reference.
     pub doc: &'static str,
-    /// The keys that it adds to a `[[monitor]]`. `ip` and `exec` have none here: theirs have a form of their
-    /// own in the registry.
+    /// The keys that it adds to a `[[monitor]]`. Empty for `ip` and `exec`, which have their own form in the
+    /// registry.
     pub keys: &'static [BuiltIn],
-    /// What is wrong with values that are right one by one.
+    /// Validates what the keys' types and ranges do not cover.
     pub check: fn(&TypedConfig) -> Result<(), Fault>,
-    /// What looking takes.
+    /// Selects the helper that runs it.
     pub rights: Rights,
-    /// Looks once, within the order's limit.
+    /// Runs one probe, within the request's timeout.
     pub run: fn(LookOrder, Places) -> Looking,
 }
 
-/// A look under way; it ends when it is dropped.
+/// A running probe. Dropping it cancels the probe.
 pub type Looking = Pin<Box<dyn Future<Output = Result<LookAnswer, LookError>> + Send>>;
 
-/// A value that cannot be used.
+/// An invalid setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fault {
-    /// Of which key.
+    /// The key at fault.
     pub key: &'static str,
-    /// What is wrong, after "`url` of [[monitor]] shop".
+    /// The problem, worded to follow "`url` of [[monitor]] shop".
     pub why: String,
-    /// What would be right.
+    /// A description of valid values.
     pub expected: &'static str,
 }
 
-/// The kind with this name.
+/// Finds a probe type by name.
 #[must_use]
 pub fn look(name: &str) -> Option<&'static Look> {
     LOOKS.iter().find(|look| look.name == name)
 }
 
-/// Looks once in this process, whatever that may do to it.
+/// Runs one probe in this process, without a helper's isolation.
 ///
 /// # Errors
-/// When what is looked at is not well, or this version cannot look so.
+/// If the check fails, or this version does not have the probe type.
 pub async fn look_here(order: LookOrder, places: Places) -> Result<LookAnswer, LookError> {
     match look(order.kind()) {
         Some(look) => (look.run)(order, places).await,
@@ -90,14 +90,14 @@ pub async fn look_here(order: LookOrder, places: Places) -> Result<LookAnswer, L
     }
 }
 
-/// A later version has configured it. That is nothing about what it is to look at.
+/// The error for a probe type of a later version. It says nothing about the target's health.
 pub(crate) fn unknown(order: &LookOrder) -> LookError {
     LookError::Late(format!("the version on this server has no monitors of type {:?}", order.kind()))
 }
 
 pub(crate) const TEXT: AttributeKind = AttributeKind::Value(ValueKind::String);
 
-/// One row of a kind's keys, without a default.
+/// A key without a default.
 pub(crate) const fn key(name: &'static str, kind: AttributeKind, doc: &'static str) -> BuiltIn {
     BuiltIn {
         name,

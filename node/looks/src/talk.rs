@@ -1,5 +1,5 @@
-//! What monitors of servers share: where the server is, TLS, and a conversation in which every answer ends. What
-//! is not well is told in the server's words, also when they are only the beginning of an answer.
+//! Shared by the probes of network services: the server's address, TLS, and a dialogue with bounded replies.
+//! Failure messages quote the server, even if its reply is incomplete.
 
 use std::{
     io,
@@ -27,13 +27,13 @@ use crate::{
     tls,
 };
 
-/// More than this is no answer.
+/// Maximum bytes received in one dialogue.
 const MOST: usize = 1 << 20;
-/// So much of an answer is told.
+/// Maximum characters of a reply in a message.
 const TOLD: usize = 200;
-/// Words that only people read are waited for so long.
+/// How long to wait for text that is needed only for a message.
 const WORDS: Duration = Duration::from_millis(500);
-/// A server has so long to say goodbye.
+/// How long the server has to close the connection after our goodbye.
 const GOODBYE: Duration = Duration::from_secs(1);
 
 pub(crate) const ADDRESS: BuiltIn = BuiltIn {
@@ -43,35 +43,35 @@ pub(crate) const ADDRESS: BuiltIn = BuiltIn {
 pub(crate) const REMOTE: BuiltIn = BuiltIn { doc: "The server: its address, or its name.", ..ADDRESS };
 pub(crate) const TLS: BuiltIn = BuiltIn {
     default: Preset::Flag(false),
-    ..key("tls", AttributeKind::Value(ValueKind::Boolean), "Whether everything goes through TLS.")
+    ..key("tls", AttributeKind::Value(ValueKind::Boolean), "Whether to connect with TLS.")
 };
 pub(crate) const HOST: BuiltIn =
-    key("host", TEXT, "The name that the certificate must have, where that is not `address`.");
+    key("host", TEXT, "The name that the certificate must match, if it differs from `address`.");
 pub(crate) const CA: BuiltIn = key(
     "ca",
     AttributeKind::Path,
-    "Certificates of authorities, readable by everybody, instead of the system's own.",
+    "A world-readable file of CA certificates to trust instead of those of the system.",
 );
 
 pub(crate) const fn port(doc: &'static str) -> BuiltIn {
     BuiltIn { range: Some((1, 65535)), ..key("port", AttributeKind::Value(ValueKind::Integer), doc) }
 }
 
-/// The keys of a server that has a port of its own, and another one for TLS.
+/// The keys of a service with one default port for plain text and another for TLS.
 pub(crate) const fn keys(ports: &'static str) -> [BuiltIn; 5] {
     [ADDRESS, port(ports), TLS, HOST, CA]
 }
 
-/// The usual ports of a protocol: without TLS, and with it. 0 where there is none, and one has to be given.
+/// A protocol's default ports, without and with TLS. 0 means that `port` is required.
 pub(crate) type Ports = (u16, u16);
 
-/// Where a server is, and how it is spoken to.
+/// A server's address and TLS settings.
 #[derive(Clone, Debug)]
 pub(crate) struct Server {
     pub(crate) address: String,
     pub(crate) port: u16,
     tls: bool,
-    /// Whom the certificate must name.
+    /// The name that the certificate must match.
     name: String,
     ca: Option<String>,
 }
@@ -82,18 +82,18 @@ impl Server {
         let address = given.text("address");
         if given.number("port").is_none() && plain == 0 && !address.starts_with('/') {
             let why = "is missing".to_owned();
-            return Err(Fault { key: "port", why, expected: "`port = 22`, or whichever it is" });
+            return Err(Fault { key: "port", why, expected: "a port, such as `port = 22`" });
         }
         if !is_host(address) && !address.starts_with('/') {
             return Err(Fault {
                 key: "address",
-                why: "is neither an address nor a name nor a path".to_owned(),
+                why: "is not an IP address, a host name or a socket path".to_owned(),
                 expected: "`10.1.0.88` or `db.example.com`, and `port` for the port",
             });
         }
         let tls = given.flag("tls");
         if tls && address.starts_with('/') {
-            let why = "goes through no network, and so through no TLS".to_owned();
+            let why = "is a Unix socket, which does not use TLS".to_owned();
             return Err(Fault { key: "address", why, expected: "an address or a name, or no `tls`" });
         }
         for key in ["host", "ca"] {
@@ -104,7 +104,7 @@ impl Server {
         }
         let host = text("host");
         if host.as_deref().is_some_and(|host| !is_host(host)) {
-            let why = "is no name of a server".to_owned();
+            let why = "is not a valid host name".to_owned();
             return Err(Fault { key: "host", why, expected: "a name such as `db.example.com`" });
         }
         let usual = if tls { secure } else { plain };
@@ -117,22 +117,22 @@ impl Server {
         })
     }
 
-    /// One that is only reached over a network.
+    /// Like [`Self::of`], but refuses a Unix socket.
     pub(crate) fn remote(given: &TypedConfig, ports: Ports) -> Result<Self, Fault> {
         let server = Self::of(given, ports)?;
         if server.address.starts_with('/') {
-            let why = "is a path, where no such server is".to_owned();
+            let why = "is a path, but this protocol has no Unix socket".to_owned();
             return Err(Fault { key: "address", why, expected: "the address or the name of a server" });
         }
         Ok(server)
     }
 
-    /// Whether nobody else can listen.
+    /// Whether the connection uses TLS or a Unix socket.
     pub(crate) fn is_private(&self) -> bool {
         self.tls || self.address.starts_with('/')
     }
 
-    /// Itself and its port, for people.
+    /// `host:port` or the socket path, for messages.
     pub(crate) fn at(&self) -> String {
         match &self.address {
             path if path.starts_with('/') => path.clone(),
@@ -156,12 +156,12 @@ fn is_host(text: &str) -> bool {
     text.parse::<IpAddr>().is_ok() || (!text.is_empty() && text.len() < 254 && text.chars().all(letter))
 }
 
-/// A setting that was let in, and cannot be used all the same.
+/// The error for a setting that was accepted into the configuration but is invalid here.
 pub(crate) fn unusable(fault: Fault) -> LookError {
     LookError::NotRun(format!("`{}` {}", fault.key, fault.why))
 }
 
-/// What has come and is not understood yet: where nothing more comes, that is what there is to tell.
+/// Bytes received and not yet parsed, which a timeout message quotes.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Heard(Arc<Mutex<Vec<u8>>>);
 
@@ -170,7 +170,7 @@ impl Heard {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Talks for so long at the most.
+    /// Runs a dialogue with a timeout.
     pub(crate) async fn within(
         &self,
         limit: Duration,
@@ -192,7 +192,7 @@ impl Heard {
     }
 }
 
-/// Words for people, in quotes.
+/// Quotes bytes for a message, on one line and truncated.
 pub(crate) fn told(bytes: &[u8]) -> String {
     let text = String::from_utf8_lossy(&bytes[..bytes.len().min(TOLD * 4)]);
     let plain = text.replace(|char: char| char.is_control() || char == char::REPLACEMENT_CHARACTER, " ");
@@ -204,22 +204,22 @@ pub(crate) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
 
-/// A conversation with a server.
+/// A connection to a server, with its receive buffer.
 pub(crate) struct Talk {
     stream: Box<dyn Stream>,
     tls: Option<TlsConnector>,
-    /// Whom the certificate must name.
+    /// The name that the certificate must match.
     name: String,
     at: String,
-    /// Nobody else can listen.
+    /// TLS is established, or this is a Unix socket.
     private: bool,
     doing: Arc<Doing>,
     heard: Heard,
-    /// How much has come in all.
+    /// Total bytes received.
     length: usize,
 }
 
-/// Connects and talks, within the order's limit.
+/// Connects and runs `talking`, within the request's timeout.
 pub(crate) async fn with<T: Future<Output = Result<(), LookError>>>(
     order: &LookOrder,
     places: &Places,
@@ -243,7 +243,7 @@ pub(crate) async fn with<T: Future<Output = Result<(), LookError>>>(
 }
 
 impl Talk {
-    /// Goes on through TLS, where that is wished for.
+    /// Starts TLS, if it is configured.
     pub(crate) async fn secured(self) -> Result<Self, LookError> {
         let Self { stream, tls, name, at, private, doing, heard, length } = self;
         let Some(tls) = tls else {
@@ -251,7 +251,7 @@ impl Talk {
         };
         let secured = async {
             if !heard.now().is_empty() {
-                return Err(format!("it went on without: {}", told(&heard.now())));
+                return Err(format!("unencrypted data arrived before the handshake: {}", told(&heard.now())));
             }
             tls::secure(&tls, &name, stream).await
         };
@@ -259,27 +259,27 @@ impl Talk {
         Ok(Self { stream, tls: None, name, at, private: true, doing, heard, length })
     }
 
-    /// Whether TLS is wished for and not there yet.
+    /// Whether TLS is configured and not yet started.
     pub(crate) fn wants_tls(&self) -> bool {
         self.tls.is_some()
     }
 
-    /// Whether nobody else can listen, so that a password may be said as it is.
+    /// Whether a password may be sent as it is: over TLS or a Unix socket.
     pub(crate) fn is_private(&self) -> bool {
         self.private
     }
 
-    /// How much has come until now.
+    /// Total bytes received.
     pub(crate) fn length(&self) -> usize {
         self.length
     }
 
-    /// Whom one talks with, for people.
+    /// The server's address, for messages.
     pub(crate) fn at(&self) -> &str {
         &self.at
     }
 
-    /// Takes one step, which is told with its name when it fails.
+    /// Runs one step, and prefixes its error with `what`.
     pub(crate) async fn step<'a, T, S: Future<Output = Result<T, String>>>(
         &'a mut self,
         what: String,
@@ -297,11 +297,11 @@ impl Talk {
         said.await.map_err(|error| error.to_string())
     }
 
-    /// Waits for more; whether the server has not ended the conversation.
+    /// Receives more bytes. Returns `false` at EOF.
     pub(crate) async fn hear(&mut self) -> Result<bool, String> {
         let mut some = [0; 4096];
         if self.length > MOST {
-            return Err(format!("it does not end: {}", told(&self.heard.now())));
+            return Err(format!("the response is too long: {}", told(&self.heard.now())));
         }
         let length = self.stream.read(&mut some).await.map_err(|error| self.broken(&error.to_string()))?;
         self.length += length;
@@ -314,12 +314,12 @@ impl Talk {
         if heard.is_empty() { why.to_owned() } else { format!("{why}, after {}", told(&heard)) }
     }
 
-    /// All that has come and is not taken yet.
+    /// The bytes received and not yet consumed.
     pub(crate) fn heard(&self) -> MutexGuard<'_, Vec<u8>> {
         self.heard.now()
     }
 
-    /// Waits for enough; whether it came before the server ended the conversation.
+    /// Receives until `enough`. Returns `false` if EOF comes first.
     pub(crate) async fn hear_until(&mut self, mut enough: impl FnMut(&[u8]) -> bool) -> Result<bool, String> {
         while !enough(&self.heard.now()) {
             if !self.hear().await? {
@@ -329,47 +329,47 @@ impl Talk {
         Ok(true)
     }
 
-    /// Hears so much, and looks at it before it is taken.
+    /// The next `N` bytes, without consuming them.
     pub(crate) async fn peek<const N: usize>(&mut self) -> Result<[u8; N], String> {
         let mut begin = [0; N];
         let enough = |heard: &[u8]| heard.get(..N).map(|heard| begin.copy_from_slice(heard)).is_some();
-        if self.hear_until(enough).await? { Ok(begin) } else { Err(self.broken("the connection ended")) }
+        if self.hear_until(enough).await? { Ok(begin) } else { Err(self.broken("the connection was closed")) }
     }
 
-    /// What it says that is not of the protocol, as far as that comes soon.
+    /// The message for a reply in another protocol. Waits briefly for more of it to quote.
     pub(crate) async fn strange(&mut self, protocol: &str) -> String {
         let _as_far_as_it_came = within(WORDS, self.hear_until(|heard| heard.len() >= TOLD)).await;
-        format!("it does not speak {protocol}: {}", told(&self.heard.now()))
+        format!("the server does not speak {protocol}: {}", told(&self.heard.now()))
     }
 
-    /// The next bytes, as soon as there are so many.
+    /// Consumes the next `length` bytes.
     pub(crate) async fn take(&mut self, length: usize) -> Result<Vec<u8>, String> {
         if !self.hear_until(|heard| heard.len() >= length).await? {
-            return Err(self.broken("the connection ended"));
+            return Err(self.broken("the connection was closed"));
         }
         Ok(self.heard.now().drain(..length).collect())
     }
 
-    /// What the server says by itself.
+    /// Reads and checks the greeting.
     pub(crate) async fn greeting(&mut self, manner: Manner) -> Result<(), LookError> {
         self.step(format!("the greeting of {}", self.at), |talk| talk.reply(manner)).await.map(drop)
     }
 
-    /// What it says to a command, of which only the first word is ever told.
+    /// Sends a command and checks the reply. Messages show only the command's first word, so no password.
     pub(crate) async fn ask(&mut self, command: &str, manner: Manner) -> Result<(), LookError> {
         let word = command.split(' ').next().unwrap_or_default();
         let line = format!("{}{command}\r\n", manner.tag);
         self.tell(word, line.as_bytes(), manner).await.map(drop)
     }
 
-    /// Says this, and hears the last line of what comes back. `word` is what is told of it.
+    /// Sends `said`, and returns the last line of the reply. Messages call the request `word`.
     pub(crate) async fn tell(
         &mut self,
         word: &str,
         said: &[u8],
         manner: Manner,
     ) -> Result<String, LookError> {
-        let what = format!("the answer of {} to {word}", self.at);
+        let what = format!("the response from {} to {word}", self.at);
         self.step(what, |talk| async move {
             talk.say(said).await?;
             talk.reply(manner).await
@@ -379,7 +379,7 @@ impl Talk {
 
     async fn reply(&mut self, manner: Manner) -> Result<String, String> {
         let (mut first, mut last) = (None::<String>, String::new());
-        let (mut begin, mut looked) = (0, 0); // of the line that comes, and how much of it has no end in it
+        let (mut begin, mut looked) = (0, 0); // start of the current line; bytes searched for its end
         let whole = |heard: &[u8]| loop {
             let Some(end) = heard[looked..].iter().position(|byte| *byte == b'\n') else {
                 looked = heard.len();
@@ -393,13 +393,13 @@ impl Talk {
             }
         };
         if !self.hear_until(whole).await? {
-            return Err(self.broken("the connection ended"));
+            return Err(self.broken("the connection was closed"));
         }
         let all: Vec<u8> = self.heard.now().drain(..begin).collect();
         if (manner.well)(&last) { Ok(last) } else { Err(told(&all)) }
     }
 
-    /// Greets a mail or file server, and sees that it takes commands; `well` is how its answer begins.
+    /// The SMTP and FTP check: greeting, `NOOP`, `QUIT`. `well` accepts the reply to `NOOP`.
     pub(crate) async fn converse(self, well: fn(&str) -> bool) -> Result<(), LookError> {
         let mut talk = self.secured().await?;
         talk.greeting(coded(|line| line.starts_with("220"))).await?;
@@ -408,7 +408,7 @@ impl Talk {
         Ok(())
     }
 
-    /// Says goodbye, so that nobody notes a lost connection, and keeps nobody waiting for that.
+    /// Sends `goodbye` in the background, so that the server does not log a lost connection.
     pub(crate) fn leave(mut self, goodbye: impl Into<Vec<u8>>) {
         let goodbye = goodbye.into();
         tokio::spawn(within(GOODBYE, async move {
@@ -419,18 +419,18 @@ impl Talk {
     }
 }
 
-/// How replies look that are lines.
+/// The syntax of a line-based protocol's replies.
 #[derive(Clone, Copy)]
 pub(crate) struct Manner {
-    /// What a command begins with.
+    /// The prefix of each command.
     pub(crate) tag: &'static str,
-    /// Whether a reply that began with the first line ends with the second.
+    /// Given a reply's first line and its latest, whether it is complete.
     pub(crate) ends: fn(&str, &str) -> bool,
-    /// Whether it is well, by its last line.
+    /// Given a reply's last line, whether it means success.
     pub(crate) well: fn(&str) -> bool,
 }
 
-/// Replies of mail and file servers: `250 text`, or `250-text` and more up to such a line.
+/// SMTP and FTP replies: `250 text`, or `250-text` and further lines up to such a one.
 pub(crate) const fn coded(well: fn(&str) -> bool) -> Manner {
     let ends = |first: &str, last: &str| {
         let goes_on =

@@ -1,4 +1,4 @@
-//! `tcp`: whether a server can be connected to, and, if wished, says what it should.
+//! The `tcp` probe: checks that a server accepts a connection and, optionally, sends an expected text.
 
 use tasuki_core::monitor::{LookAnswer, LookError, LookOrder};
 
@@ -11,12 +11,12 @@ use crate::{
 
 pub(crate) const LOOK: Look = Look {
     name: "tcp",
-    doc: "a server can be connected to, and says what it should",
+    doc: "a server accepts a connection and sends the expected text",
     keys: &[
         ADDRESS,
-        port("Its port; needed, but for the path of a socket."),
-        key("send", TEXT, "What it is told; `\\r\\n` ends a line of most protocols."),
-        key("contains", TEXT, "Text that must be in what it says, within the first MiB."),
+        port("Its port. Required unless `address` is a socket path."),
+        key("send", TEXT, "Text to send; `\\r\\n` ends a line in most protocols."),
+        key("contains", TEXT, "Text that must occur in the first MiB of the response."),
         TLS,
         HOST,
         CA,
@@ -26,14 +26,14 @@ pub(crate) const LOOK: Look = Look {
     run: |order, places| Box::pin(look(order, places)),
 };
 
-/// Nothing is usual.
+/// There is no default port.
 const PORTS: Ports = (0, 0);
 
 async fn look(order: LookOrder, places: Places) -> Result<LookAnswer, LookError> {
     let (send, contains) = (order.what.text("send"), order.what.text("contains"));
     let converse = |talk: Talk| async move {
         let mut talk = talk.secured().await?;
-        let what = format!("the answer of {}", talk.at());
+        let what = format!("the response from {}", talk.at());
         talk.step(what, |talk| answer(talk, send, contains)).await
     };
     talk::with(&order, &places, PORTS, converse).await
@@ -44,7 +44,7 @@ async fn answer(talk: &mut Talk, send: &str, contains: &str) -> Result<(), Strin
         talk.say(send.as_bytes()).await?;
     }
     let text = contains.as_bytes();
-    let mut looked = 0; // what was there before is not looked through again
+    let mut looked = 0; // bytes already searched
     let found = |heard: &[u8]| {
         let found = text.is_empty() || heard[looked..].windows(text.len()).any(|part| part == text);
         looked = heard.len().saturating_sub(text.len());
@@ -73,7 +73,7 @@ mod tests {
         let ask = |send: &str| [("send", text(send)), ("contains", text("PONG"))];
         assert_eq!(seen("tcp", redis.at, &ask("PING\r\n"), LIMIT).await, Ok(()));
         let why = seen("tcp", redis.at, &ask("PNIG\r\n"), SHORT).await.unwrap_err();
-        let late = format!("the answer of {} took longer than {SHORT:?}", redis.at);
+        let late = format!("the response from {} took longer than {SHORT:?}", redis.at);
         assert_eq!(why, format!("{late}, after \"-ERR unknown command\""));
     }
 
@@ -83,7 +83,7 @@ mod tests {
         assert_eq!(seen("tcp", server.at, &[("contains", text("2.0-OpenSSH"))], LIMIT).await, Ok(()));
         let why = seen("tcp", server.at, &[("contains", text("dropbear"))], LIMIT).await.unwrap_err();
         let said = "\"SSH-2.0-OpenSSH_9.2p1\" without \"dropbear\"";
-        assert_eq!(why, format!("the answer of {}: {said}", server.at));
+        assert_eq!(why, format!("the response from {}: {said}", server.at));
     }
 
     #[tokio::test]

@@ -1,4 +1,5 @@
-//! TLS as a browser would check it: by the system's authorities, or by one that is named.
+//! TLS for probes. Certificates are verified against the system's certificate authorities, or those in a
+//! configured file.
 
 use std::sync::Arc;
 
@@ -19,7 +20,7 @@ use tokio_rustls::{
 
 use crate::places::Places;
 
-/// Ready to connect. Certificates are read anew for each look: they are replaced while Tasuki runs.
+/// Reads the CA certificates again for each probe, since they can be replaced while Tasuki runs.
 pub(crate) async fn connector(
     ca: Option<String>,
     places: &Places,
@@ -39,21 +40,17 @@ fn trusted(ca: Option<&str>) -> Result<RootCertStore, String> {
     let mut trusted = RootCertStore::empty();
     let Some(ca) = ca else {
         let found = rustls_native_certs::load_native_certs();
-        // Some of hundreds may be of a kind that is not known here.
+        // Skip certificates of unsupported kinds.
         trusted.add_parsable_certificates(found.certs);
         let why = || found.errors.first().map_or_else(String::new, |error| format!(": {error}"));
         let empty = trusted.is_empty();
-        return if empty {
-            Err(format!("this server has no certificates of authorities{}", why()))
-        } else {
-            Ok(trusted)
-        };
+        return if empty { Err(format!("this server has no CA certificates{}", why())) } else { Ok(trusted) };
     };
     let wrong = |error: &dyn std::fmt::Display| format!("{ca} cannot be used: {error}");
     for certificate in CertificateDer::pem_file_iter(ca).map_err(|error| wrong(&error))? {
         trusted.add(certificate.map_err(|error| wrong(&error))?).map_err(|error| wrong(&error))?;
     }
-    if trusted.is_empty() { Err(wrong(&"it has no certificate in it")) } else { Ok(trusted) }
+    if trusted.is_empty() { Err(wrong(&"it contains no certificate")) } else { Ok(trusted) }
 }
 
 pub(crate) async fn secure<S: AsyncRead + AsyncWrite + Unpin>(

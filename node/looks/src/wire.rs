@@ -1,4 +1,5 @@
-//! What node and helper say to each other: a length, then JSON. Both are the same program, so no version.
+//! The protocol between node and helper: length-prefixed JSON. Both are the same executable, so it has no
+//! version.
 
 use std::io;
 
@@ -10,33 +11,33 @@ use tokio::{
     sync::mpsc,
 };
 
-/// An order has the environment of a program in it.
+/// Maximum size of a message. A request can contain a program's environment.
 const MOST: u32 = 16 << 20;
-/// Before each message is how long it is.
+/// Size of the length prefix.
 const LENGTH: usize = size_of::<u32>();
-/// So much is read at once.
+/// Bytes reserved for each read.
 const READ: usize = 8 << 10;
-/// So many messages are written together.
+/// Maximum messages per write.
 const AT_ONCE: usize = 64;
 
-/// To the helper. Whoever asks lends the order only.
+/// A message to the helper. Generic, so that the sender can borrow the request.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Asked<O = LookOrder> {
     Look(u64, O),
-    /// Nobody waits for that one any more.
+    /// Cancels the probe with this id.
     Drop(u64),
-    /// Whether it moves.
+    /// A liveness ping.
     Moves,
 }
 
-/// From the helper.
+/// A message from the helper.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Said {
     Seen(u64, Result<LookAnswer, LookError>),
     Moves,
 }
 
-/// A message as it travels.
+/// An encoded message with its length prefix.
 #[derive(Debug)]
 pub(crate) struct Frame(Vec<u8>);
 
@@ -48,13 +49,13 @@ impl Frame {
         frame.extend([0; LENGTH]);
         serde_json::to_writer(&mut frame, message)?;
         let length = u32::try_from(frame.len() - LENGTH).ok().filter(|length| *length <= MOST);
-        let length = length.ok_or_else(|| io::Error::other("too long for a look"))?;
+        let length = length.ok_or_else(|| io::Error::other("the message is too long"))?;
         frame[..LENGTH].copy_from_slice(&length.to_be_bytes());
         Ok(Self(frame))
     }
 }
 
-/// Writes messages until there will be none; those that have come together in one go.
+/// Writes messages in batches until the channel closes.
 pub(crate) async fn write_all(
     to: &mut (impl AsyncWrite + Unpin),
     messages: &mut mpsc::UnboundedReceiver<Frame>,
@@ -68,12 +69,12 @@ pub(crate) async fn write_all(
     Ok(())
 }
 
-/// What has come of the messages from the other side.
+/// The receive buffer.
 #[derive(Debug, Default)]
 pub(crate) struct Inbox(BytesMut);
 
 impl Inbox {
-    /// Waits until more has come. Nothing is lost when this is dropped before.
+    /// Reads more bytes. Cancel-safe.
     pub(crate) async fn more(&mut self, from: &mut (impl AsyncRead + Unpin)) -> io::Result<()> {
         self.0.reserve(READ);
         match from.read_buf(&mut self.0).await? {
@@ -82,11 +83,11 @@ impl Inbox {
         }
     }
 
-    /// The next message, if it has come whole.
+    /// The next message, if it is complete.
     pub(crate) fn next<T: DeserializeOwned>(&mut self) -> io::Result<Option<T>> {
         let Some(length) = self.0.first_chunk().copied().map(u32::from_be_bytes) else { return Ok(None) };
         if length > MOST {
-            return Err(io::Error::other("too long for a look"));
+            return Err(io::Error::other("the message is too long"));
         }
         let end = LENGTH + length as usize;
         if self.0.len() < end {

@@ -1,5 +1,5 @@
-//! Monitors against the servers that they are for, as Debian packages them. Each runs on loopback, with its files in
-//! a folder that goes with it.
+//! Tests the probes against real servers from Debian's packages. Each runs on loopback, in a temporary
+//! directory.
 #![allow(clippy::unwrap_used)]
 
 use std::{
@@ -393,7 +393,7 @@ async fn slapd_takes_log_ins() {
     let local = [&known[..], &[("address", &*socket)]].concat();
     assert_eq!(server.seen("ldap", &local).await, Ok(()));
     let why = server.seen("ldap", &[&local[..], &[("password", "a wrong one")]].concat()).await.unwrap_err();
-    assert!(why.ends_with("it does not let this user in (code 49)"), "{why}");
+    assert!(why.ends_with("authentication failed (code 49)"), "{why}");
     server.port = secure;
     let secured = [&known[..], &[("tls", "true"), ("ca", &*ca), ("host", "db.example")]].concat();
     assert_eq!(server.seen("ldap", &secured).await, Ok(()));

@@ -68,9 +68,9 @@ async fn a_name_has_the_addresses_that_it_should() {
     assert_eq!(seen("dns", server.0, &ask(&[]), LIMIT).await, Ok(()));
     assert_eq!(seen("dns", server.0, &ask(&[("contains", "10.1.0.89")]), LIMIT).await, Ok(()));
     let why = seen("dns", server.0, &ask(&[("contains", "10.1.0.1")]), LIMIT).await.unwrap_err();
-    assert_eq!(why, format!("the answer of {}: 10.1.0.88, 10.1.0.89 without 10.1.0.1", server.0));
+    assert_eq!(why, format!("the response from {}: 10.1.0.88, 10.1.0.89 without 10.1.0.1", server.0));
     let why = seen("dns", server.0, &ask(&[("record", "AAAA")]), LIMIT).await.unwrap_err();
-    assert_eq!(why, format!("the answer of {}: the name has no AAAA record", server.0));
+    assert_eq!(why, format!("the response from {}: the name has no AAAA record", server.0));
 }
 
 #[tokio::test]
@@ -78,7 +78,7 @@ async fn a_refusal_is_told_as_name_servers_call_it() {
     for (code, words) in [(2, "SERVFAIL"), (3, "NXDOMAIN"), (5, "REFUSED"), (9, "error 9")] {
         let server = serve(move |asked| vec![answer(asked, code, &[])]).await;
         let why = seen("dns", server.0, &ask(&[]), LIMIT).await.unwrap_err();
-        assert!(why.starts_with(&format!("the answer of {}: {words}", server.0)), "{why}");
+        assert!(why.starts_with(&format!("the response from {}: {words}", server.0)), "{why}");
     }
     let short = serve(|asked| vec![[&asked[..2], &[0x81, 0x81, 0, 0, 0, 0, 0, 0, 0, 0]].concat()]).await;
     let why = seen("dns", short.0, &ask(&[]), LIMIT).await.unwrap_err();
@@ -88,7 +88,7 @@ async fn a_refusal_is_told_as_name_servers_call_it() {
 #[tokio::test]
 async fn who_is_silent_absent_or_talks_of_something_else_is_told() {
     let silent = serve(|_| Vec::new()).await;
-    let late = |at| format!("the answer of {at} took longer than {SHORT:?}");
+    let late = |at| format!("the response from {at} took longer than {SHORT:?}");
     assert_eq!(seen("dns", silent.0, &ask(&[]), SHORT).await.unwrap_err(), late(silent.0));
     let strange = serve(|_| vec![b"no DNS, but an echo".to_vec(); 3]).await;
     let why = seen("dns", strange.0, &ask(&[]), SHORT).await.unwrap_err();

@@ -1,4 +1,4 @@
-//! Against servers on loopback, each of which answers every request with the same bytes.
+//! Tests of the `http` probe against loopback servers that send a fixed response.
 #![allow(clippy::unwrap_used)]
 
 use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
@@ -129,10 +129,10 @@ async fn who_is_silent_absent_or_no_web_server_is_named() {
     let url = format!("http://{}/", silent.at);
     let short = LookOrder { limit: Duration::from_millis(200), ..order(&[("url", &url)]) };
     let why = look(short, Places::default()).await.unwrap_err().to_string();
-    assert_eq!(why, format!("the answer of {} took longer than 200ms", silent.at));
+    assert_eq!(why, format!("the response from {} took longer than 200ms", silent.at));
     let strange = serve("220 mail.example ESMTP\r\n", None).await;
     let why = seen(&[("url", &format!("http://{}/", strange.at))]).await.unwrap_err();
-    assert!(why.starts_with(&format!("the answer of {}: ", strange.at)), "{why}");
+    assert!(why.starts_with(&format!("the response from {}: ", strange.at)), "{why}");
     // The port was free a moment ago, and its listener is closed when this line has ended.
     let gone = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     let why = seen(&[("url", &format!("http://{gone}/"))]).await.unwrap_err();

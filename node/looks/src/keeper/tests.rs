@@ -1,4 +1,4 @@
-//! With real helpers: this test program plays them, when it is started with the right words.
+//! Tests with real helper processes: this test binary, run again with a marker argument.
 #![allow(clippy::unwrap_used)]
 
 use std::{collections::BTreeMap, fs, process};

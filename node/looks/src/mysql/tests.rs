@@ -1,4 +1,4 @@
-//! Against servers that say what a MySQL would; the real ones are in `tests/real.rs`.
+//! Tests against mock MySQL servers. Real ones are tested in `tests/real.rs`.
 #![allow(clippy::unwrap_used)]
 
 use tasuki_core::config::Value;
@@ -36,7 +36,7 @@ async fn a_server_that_refuses_us_is_well_and_one_that_is_full_is_not() {
     let why = seen("mysql", full.at, &[], LIMIT).await.unwrap_err();
     assert_eq!(why, format!("the greeting of {}: \"ERROR 1040 (08004): Too many connections\"", full.at));
     let why = seen("mysql", well.at, &[("user", text("watch"))], LIMIT).await.unwrap_err();
-    assert!(why.starts_with(&format!("the log-in at {}: \"ERROR 1045 (28000): Access", well.at)), "{why}");
+    assert!(why.starts_with(&format!("the login at {}: \"ERROR 1045 (28000): Access", well.at)), "{why}");
 }
 
 #[tokio::test]
@@ -61,7 +61,7 @@ async fn a_query_has_to_be_answered_without_an_error() {
     let why = seen("mysql", server.at, &ask("DO 2"), LIMIT).await.unwrap_err();
     assert_eq!(why, format!("the query at {}: \"ERROR 1317: Stopped\"", server.at));
     let why = seen("mysql", server.at, &ask("DO 3"), LIMIT).await.unwrap_err();
-    assert!(why.ends_with("it wants a file from us"), "{why}");
+    assert!(why.ends_with("the server requested a local file"), "{why}");
     // As many rows as one likes are no error.
     let endless = serve(hello(can::USUAL), move |asked| match asked {
         [_, _, _, 0, 3, ..] => {
@@ -77,7 +77,7 @@ async fn a_query_has_to_be_answered_without_an_error() {
 #[tokio::test]
 async fn the_password_is_not_told() {
     let own = [("user", text("watch")), ("password", text("pencil"))];
-    for (way, word) in [(CACHING, "`tls = true`"), (CLEAR, "`tls = true`"), ("dialog", "not known")] {
+    for (way, word) in [(CACHING, "`tls = true`"), (CLEAR, "`tls = true`"), ("dialog", "not supported")] {
         let server = serve(hello(can::USUAL), move |_| switch(way)).await;
         let why = seen("mysql", server.at, &own, LIMIT).await.unwrap_err();
         assert!(why.contains(word) && !why.contains("pencil"), "{why}");
@@ -95,7 +95,7 @@ async fn tls_is_asked_for_first_and_not_done_without() {
     let tls = [("tls", Value::Boolean(true))];
     let without = serve(hello(can::USUAL), |_| "").await;
     let why = seen("mysql", without.at, &tls, LIMIT).await.unwrap_err();
-    assert_eq!(why, format!("the wish for TLS with {}: it has none", without.at));
+    assert_eq!(why, format!("the TLS request to {}: the server does not support TLS", without.at));
     let with = serve(hello(can::USUAL | can::TLS), |_| "but no TLS").await;
     let why = seen("mysql", with.at, &tls, LIMIT).await.unwrap_err();
     assert!(why.starts_with(&format!("TLS with {}", with.at)), "{why}");

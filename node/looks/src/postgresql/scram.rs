@@ -1,4 +1,4 @@
-//! SCRAM-SHA-256 (RFC 5802, RFC 7677): both sides show that they know a password, and neither says it.
+//! The client side of SCRAM-SHA-256 (RFC 5802, RFC 7677).
 
 use std::num::NonZeroU32;
 
@@ -13,18 +13,18 @@ use tokio::task::spawn_blocking;
 
 pub(super) const NAME: &[u8] = b"SCRAM-SHA-256";
 
-/// No server may have more work done than this, which is a second's.
+/// Maximum iterations that a server may demand: about a second of CPU time.
 const MOST_ROUNDS: u32 = 1 << 20;
 
 pub(super) struct Client {
-    /// The first message without its head: who, which the server knows already, and a number of our own.
+    /// `client-first-message-bare`: an empty user name (the server has it already) and our nonce.
     first: String,
 }
 
 impl Client {
     pub(super) fn new() -> Result<Self, String> {
         let mut number = [0; 18];
-        SystemRandom::new().fill(&mut number).map_err(|_| "no random numbers can be had")?;
+        SystemRandom::new().fill(&mut number).map_err(|_| "cannot generate random numbers")?;
         Ok(Self { first: format!("n=,r={}", BASE64.encode(number)) })
     }
 
@@ -32,16 +32,16 @@ impl Client {
         format!("n,,{}", self.first)
     }
 
-    /// The answer to what the server asked, and what it has to say to that.
+    /// Returns the client's final message, and the server's expected one.
     pub(super) async fn answer(self, asked: String, password: Vec<u8>) -> Result<(String, String), String> {
-        // It takes long on purpose.
+        // Key derivation is slow by design.
         let answered = spawn_blocking(move || answer(&self.first, &asked, &password));
         answered.await.map_err(|error| error.to_string())?
     }
 }
 
 fn answer(first: &str, asked: &str, password: &[u8]) -> Result<(String, String), String> {
-    let strange = || "it asks for the password in a way that is not understood".to_owned();
+    let strange = || "invalid SCRAM challenge".to_owned();
     let field = |name: &str| asked.split(',').find_map(|field| field.strip_prefix(name)).ok_or_else(strange);
     let (number, rounds) = (field("r=")?, field("i=")?.parse().ok().and_then(NonZeroU32::new));
     let salt = BASE64.decode(field("s=")?).map_err(|_| strange())?;

@@ -1,4 +1,4 @@
-//! Against servers that say what a PostgreSQL would; the real one is in `tests/real.rs`.
+//! Tests against mock PostgreSQL servers. A real one is tested in `tests/real.rs`.
 #![allow(clippy::unwrap_used)]
 
 use tasuki_core::config::Value;
@@ -31,7 +31,7 @@ async fn a_server_that_asks_who_we_are_is_well_and_one_that_starts_is_not() {
     {
         let server = serve("", move |_| refusal("FATAL", code, words)).await;
         let why = seen("postgresql", server.at, &[], LIMIT).await.unwrap_err();
-        assert_eq!(why, format!("the log-in at {}: \"FATAL: {words}\"", server.at));
+        assert_eq!(why, format!("the login at {}: \"FATAL: {words}\"", server.at));
     }
 }
 
@@ -66,7 +66,7 @@ async fn a_query_has_to_be_answered_without_an_error() {
 #[tokio::test]
 async fn the_password_is_not_told() {
     let own = [("user", text("watch")), ("password", text("pencil"))];
-    for (way, word) in [(3, "`tls = true`"), (5, "MD5"), (7, "not known")] {
+    for (way, word) in [(3, "`tls = true`"), (5, "MD5"), (7, "not supported")] {
         let server = serve("", move |_| ways(way, &[0; 4])).await;
         let why = seen("postgresql", server.at, &own, LIMIT).await.unwrap_err();
         assert!(why.contains(word) && !why.contains("pencil"), "{why}");
@@ -82,7 +82,7 @@ async fn tls_is_asked_for_first_and_not_done_without() {
     let tls = [("tls", Value::Boolean(true))];
     let without = serve("", |_| "N").await;
     let why = seen("postgresql", without.at, &tls, LIMIT).await.unwrap_err();
-    assert_eq!(why, format!("the answer of {} to the wish for TLS: it has none", without.at));
+    assert_eq!(why, format!("the TLS request to {}: the server does not support TLS", without.at));
     without.was_told(b"\0\0\0\x08\x04\xD2\x16\x2F").await;
     // What comes before TLS may be anybody's.
     let mixed = serve("", |_| "SZ").await;

@@ -1,4 +1,4 @@
-//! Servers inside tests: each says a greeting, and an answer to whatever it is told.
+//! Mock servers for tests: each sends a greeting, then one reply to each request.
 #![allow(clippy::unwrap_used)]
 
 use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
@@ -19,14 +19,14 @@ use tokio_rustls::TlsAcceptor;
 use super::Stream;
 use crate::{places::Places, table};
 
-/// For what is to come.
+/// The timeout when a reply is expected.
 pub(crate) const LIMIT: Duration = Duration::from_secs(10);
-/// For what never comes.
+/// The timeout when none is.
 pub(crate) const SHORT: Duration = Duration::from_millis(300);
-/// A server that says this ends the connection.
+/// This byte in a reply closes the connection.
 const END: u8 = 4;
 
-/// Ends with its test.
+/// Stops on drop.
 pub(crate) struct Mock {
     pub(crate) at: SocketAddr,
     told: watch::Receiver<Vec<u8>>,
@@ -40,12 +40,12 @@ impl Drop for Mock {
 }
 
 impl Mock {
-    /// All that it has been told until now.
+    /// All bytes received so far.
     pub(crate) fn told(&self) -> Vec<u8> {
         self.told.borrow().clone()
     }
 
-    /// Waits until it has been told this in all, and no more.
+    /// Waits until exactly `what` has been received in total.
     pub(crate) async fn was_told(&self, what: impl AsRef<[u8]>) {
         let mut told = self.told.clone();
         let heard = timeout(LIMIT, told.wait_for(|told| told == what.as_ref())).await.is_ok();
@@ -97,7 +97,7 @@ pub(crate) async fn serve_over<A: Into<Vec<u8>>>(
     Mock { at, told, task }
 }
 
-/// In pieces, as a network may do; whether the connection goes on.
+/// Writes in small pieces, as a network may deliver them. Returns whether the connection is still open.
 async fn say(stream: &mut Box<dyn Stream>, words: &[u8]) -> bool {
     let size = if words.len() > 4096 { 4096 } else { 5 };
     for piece in words.chunks(size) {
@@ -117,13 +117,13 @@ pub(crate) fn text(text: &str) -> Value {
     Value::String(text.to_owned())
 }
 
-/// As the configuration would order it.
+/// A request with the defaults that the configuration would add.
 pub(crate) fn order(kind: &str, at: SocketAddr, own: &[(&str, Value)], limit: Duration) -> LookOrder {
     let place = [("address", text(&at.ip().to_string())), ("port", Value::Integer(at.port().into()))];
     settings(kind, &[&place, own].concat(), limit)
 }
 
-/// The same for what is no server.
+/// The same, for probes without a server address.
 pub(crate) fn settings(kind: &str, own: &[(&str, Value)], limit: Duration) -> LookOrder {
     let usual = table::look(kind).unwrap().keys.iter();
     let usual = usual.filter_map(|key| Some((key.name.to_owned(), key.default.value()?)));
@@ -133,7 +133,7 @@ pub(crate) fn settings(kind: &str, own: &[(&str, Value)], limit: Duration) -> Lo
     LookOrder { what, program: None, limit, for_lease: false }
 }
 
-/// What a monitor finds.
+/// Runs one probe.
 pub(crate) async fn seen(
     kind: &str,
     at: SocketAddr,
@@ -144,7 +144,8 @@ pub(crate) async fn seen(
     seen.map(drop).map_err(|error| error.to_string())
 }
 
-/// What every kind has to find in servers that are none, or not well.
+/// Checks the failures that every probe type must report: silence, a partial reply, another protocol, an
+/// endless reply, a closed port.
 pub(crate) async fn sick(kind: &str, own: &[(&str, Value)]) {
     let silent = serve("", |_| "").await;
     let why = seen(kind, silent.at, own, SHORT).await.unwrap_err();
