@@ -1,4 +1,5 @@
-//! The high-availability services: the root of the tree.
+//! `ohas`, the node's root supervisor. The name follows Oracle Clusterware's high-availability services, and
+//! `tasuki stack status` shows it.
 
 pub mod crs;
 pub mod events;
@@ -23,21 +24,19 @@ use crate::{
     supervise::{Child, Intensity, Slot, Strategy, SupervisorSpec},
 };
 
-/// What of the tree is reached from elsewhere, across restarts of its actors. It is made before them, and
-/// handed down: each gets what it needs of it, and no more.
+/// Handles to actors that stay valid across their restarts. They are created before the tree, and each child
+/// gets only those it needs.
 pub struct Parts {
-    /// This server's place in the registry.
+    /// The actor that maintains this server's registration.
     pub presence: Slot<PresenceMsg>,
     /// Links, gossip, lease, voting files.
     pub sync: sync::Parts,
-    /// The mirrored volumes.
     pub mirrors: Arc<Mirrors>,
     /// Groups, resources, monitors.
     pub crs: crs::Parts,
 }
 
 impl Parts {
-    /// Before anything has started.
     #[must_use]
     pub fn new(context: &Arc<Context>) -> Self {
         let mirrors = Arc::new(Mirrors::default());
@@ -46,9 +45,9 @@ impl Parts {
     }
 }
 
-/// The table, in order of start. One for one: a bug in the control plane must not become an
-/// outage. When the limit is exceeded the node ends, and the guard starts a new incarnation. What may
-/// take its time has other threads than leases and Raft.
+/// The root supervisor spec, in start order. It is one for one, so that a bug in the control plane does not
+/// cause an outage. When the restart limit is exceeded, the node exits and the guard starts a new
+/// incarnation. Slow work runs on other threads than leases and Raft.
 pub fn children(context: &Arc<Context>, parts: &Parts) -> SupervisorSpec {
     if !context.options.role.runs_groups() {
         return witness::children(context, &parts.sync);
@@ -71,7 +70,7 @@ pub fn children(context: &Arc<Context>, parts: &Parts) -> SupervisorSpec {
             Child::supervisor("sync", move || sync::children(&c, &beats)).on(sync),
             Child::worker("sync_monitor", move || (SyncMonitorActor, (d.clone(), groups.clone())))
                 .on(context.threads.sync_monitor.as_ref()),
-            // Before the resource services, which use them: they end after those.
+            // Mirrors start before the resource services that use them, and stop after them.
             Child::supervisor("mirrors", move || mirrors::children(&g, &volumes)).on(work),
             keeper("mirrors_keeper", context, &parts.mirrors.keeper, move || {
                 let (context, mirrors) = (h.clone(), kept.clone());

@@ -1,7 +1,7 @@
-//! Keeps this server's copies of the profile in step with the registry.
+//! Keeps this server's stored copies of the profile up to date with the registry.
 //!
-//! Started by the root; owns the number of the profile that was kept last. Lost at a restart: that
-//! number, so that the profile is kept once more.
+//! Started by the root supervisor; tracks the sequence number of the last saved profile. After a restart the
+//! profile is saved again.
 
 use std::{sync::Arc, time::Duration};
 
@@ -10,22 +10,19 @@ use tasuki_core::{config::profile::Profile, ids::Revision};
 
 use crate::{context::Context, follow::Follow};
 
-/// Between two tries to keep what could not be kept.
+/// Retry interval after a failed save.
 const TRY_AGAIN: Duration = Duration::from_secs(5);
 
-/// What the profile actor is told.
 #[derive(Debug)]
 pub enum ProfileMsg {
     /// The registry has changed, or it is time to try again.
     Look,
-    /// What became of keeping the profile of this number.
+    /// The result of saving the profile with this sequence number.
     Kept(Revision, Result<(), String>),
 }
 
-/// The actor.
 pub struct ProfileActor;
 
-/// Its state.
 pub struct State {
     context: Arc<Context>,
     kept: Revision,
@@ -47,7 +44,7 @@ impl Actor for ProfileActor {
             Follow::changes(context.registry.subscribe(), me.clone(), || ProfileMsg::Look),
             Follow::beats(context.born, TRY_AGAIN, me, || ProfileMsg::Look),
         ];
-        // What was adopted at the start is kept already; a registry that is older is not followed.
+        // The profile adopted at start-up is already saved, and an older registry must not replace it.
         let kept = context.ports.profile.adopted().map_or(Revision(0), |profile| profile.sequence);
         Ok(State { context, kept, busy: false, _follow: follow })
     }
@@ -65,10 +62,10 @@ impl Actor for ProfileActor {
                 match outcome {
                     Ok(()) => {
                         state.kept = sequence;
-                        state.context.tell("profile", "cluster", format!("profile {sequence} is kept"));
+                        state.context.tell("profile", "cluster", format!("profile {sequence} was saved"));
                         state.look(&me); // it may have changed meanwhile
                     }
-                    Err(error) => tracing::error!("the profile was not kept: {error}"),
+                    Err(error) => tracing::error!("cannot save the profile: {error}"),
                 }
             }
         }
@@ -106,7 +103,7 @@ mod tests {
         ports::ProfileKeeper,
     };
 
-    /// What was to be kept; the first of it is not.
+    /// Records the attempted saves, and fails the first.
     #[derive(Default)]
     struct Copies(Mutex<Vec<Revision>>);
 

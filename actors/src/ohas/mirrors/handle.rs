@@ -1,4 +1,4 @@
-//! The mirrored volumes from outside: for the resource agent and the service layer.
+//! The interface to the mirrored volumes, for the resource agent and the service layer.
 
 use std::{
     collections::BTreeMap,
@@ -26,68 +26,57 @@ use crate::{
     ports::volumes::{VerifyReport, VolumeError, VolumePath, VolumeView},
 };
 
-/// Why something was not done with a volume here.
+/// Why a local volume operation failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MirrorError {
-    /// No volume of that name has a copy here.
-    #[error("this server keeps no copy of a volume {0}")]
+    #[error("this server has no replica of volume {0}")]
     NoSuchVolume(VolumeName),
-    /// The copy cannot be opened.
-    #[error("the copy of {volume} on this server is not open: {why}")]
-    NotOpen {
-        /// Which volume.
-        volume: VolumeName,
-        /// Why.
-        why: String,
-    },
-    /// The core refused it.
+    #[error("the replica of {volume} on this server is not open: {why}")]
+    NotOpen { volume: VolumeName, why: String },
     #[error(transparent)]
     NotPromoted(#[from] NotPromoted),
-    /// Neither a resync nor a check runs.
-    #[error("nothing is under way on {0}")]
+    /// No resync or verification is running.
+    #[error("no resync or verification is running on {0}")]
     Idle(VolumeName),
-    /// The copy on a disk that failed is put to use again when the volume is open elsewhere.
+    /// A failed disk can be put back into use only while the primary is elsewhere.
     #[error("{0} is open on this server, whose own disk has failed")]
     OpenHere(VolumeName),
-    /// It is the last good copy: there is nothing to copy from.
-    #[error("the copy of {0} on this server counts as good: there is none to copy from")]
+    /// This is the last good replica, so there is no source for a resync.
+    #[error("this server has the last good replica of {0}: there is no source for a resync")]
     CountedOn(VolumeName),
-    /// Only the server that has the volume open can do it.
+    /// The operation needs the primary.
     #[error("{0} is not open on this server")]
     NotPrimary(VolumeName),
-    /// The data path did not do it.
+    /// The data path failed.
     #[error(transparent)]
     Volume(#[from] VolumeError),
-    /// The volume is no longer configured, or the node ends.
+    /// The volume is no longer configured, or the node is stopping.
     #[error("the volume has been closed here")]
     Closed,
 }
 
-/// A volume that was opened here.
+/// A volume promoted on this server.
 #[derive(Debug)]
 pub struct Promoted {
-    /// Its device.
     pub device: PathBuf,
-    /// Resolves, with why, when the device is of no use any more.
+    /// Resolves with the reason when the device becomes unusable.
     pub ended: oneshot::Receiver<String>,
 }
 
 /// One volume, as this server sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MirrorView {
-    /// Which.
     pub volume: VolumeName,
-    /// Its group, where it is configured here.
     pub group: Option<GroupName>,
-    /// What the registry, as applied here, knows of it.
+    /// Its entry in the locally applied registry.
     pub facts: Option<Volume>,
-    /// How this server's copy is.
+    /// The state of the local replica.
     pub disk: DiskState,
-    /// The data path, while the copy is open.
+    /// The data path, while the replica is open.
     pub path: Option<VolumeView>,
-    /// Why the copy is not open, or cannot be used.
+    /// Why the replica is not open, or not usable.
     pub problem: Option<String>,
-    /// What the last check here found.
+    /// The result of the last verification from this server.
     pub verified: Option<VerifyReport>,
 }
 
@@ -123,11 +112,11 @@ impl MirrorsHandle {
         is_primary.then_some(path).ok_or_else(|| MirrorError::NotPrimary(volume.clone()))
     }
 
-    /// Opens a volume here, under this ownership of its group, and brings its device up. A volume that
-    /// is open already under that ownership answers at once.
+    /// Makes this server the primary in the given group epoch and attaches the device. Returns at once if it
+    /// already is.
     ///
     /// # Errors
-    /// Why it is not opened: no good copy, no disk, no longer the owner.
+    /// When there is no good replica or no disk, or this server is no longer the owner.
     pub async fn promote(&self, volume: &VolumeName, group_epoch: Epoch) -> Result<Promoted, MirrorError> {
         let desk = self.desk(volume)?;
         let answer = {
@@ -144,15 +133,15 @@ impl MirrorsHandle {
         answer.await.map_err(|_| MirrorError::Closed)?
     }
 
-    /// Takes the device away, and closes the volume in order. Nothing uses the device any more. A
-    /// volume that is not open answers at once.
+    /// Detaches the device, which must be unused, and demotes the volume cleanly. Returns at once if it is
+    /// not promoted.
     ///
     /// # Errors
-    /// When there is no such volume here.
+    /// When the node is stopping.
     pub async fn demote(&self, volume: &VolumeName) -> Result<(), MirrorError> {
         let desk = match self.desk(volume) {
             Ok(desk) => desk,
-            Err(MirrorError::NoSuchVolume(_)) => return Ok(()), // then nothing of it is open either
+            Err(MirrorError::NoSuchVolume(_)) => return Ok(()), // nothing to demote
             Err(error) => return Err(error),
         };
         let answer = {
@@ -170,13 +159,13 @@ impl MirrorsHandle {
         answer.await.map_err(|_| MirrorError::Closed)?
     }
 
-    /// The device of a volume that is open here, under which ownership of its group.
+    /// The device and group epoch of a volume that is promoted here.
     #[must_use]
     pub fn device(&self, volume: &VolumeName) -> Option<(Epoch, PathBuf)> {
         self.desk(volume).ok()?.inner().up.clone()
     }
 
-    /// Resolves, with why, when the device of a volume that is open here is of no use any more.
+    /// Resolves with the reason when a promoted volume's device becomes unusable.
     #[must_use]
     pub fn watch(&self, volume: &VolumeName) -> Option<oneshot::Receiver<String>> {
         let desk = self.desk(volume).ok()?;
@@ -185,8 +174,7 @@ impl MirrorsHandle {
         Some(inner.hand_out(device).ended)
     }
 
-    /// Waits until the copy of a volume here is open, or it is known why it is not; not at all where
-    /// this server keeps none.
+    /// Waits until the local replica is open or has failed to open. Returns at once if there is none.
     pub async fn settled(&self, volume: &VolumeName) {
         if let Ok(desk) = self.desk(volume) {
             desk.settled().await;
@@ -201,7 +189,7 @@ impl MirrorsHandle {
         Some(view(&context, volume, &desk))
     }
 
-    /// All volumes with a copy here.
+    /// All volumes with a local replica.
     #[must_use]
     pub fn list(&self) -> Vec<MirrorView> {
         let Some((context, mirrors)) = self.context.upgrade().zip(self.mirrors.upgrade()) else {
@@ -210,20 +198,20 @@ impl MirrorsHandle {
         mirrors.all().iter().map(|(name, desk)| view(&context, name, desk)).collect()
     }
 
-    /// An operator's word to the server that has the volume open.
+    /// Passes an operator's request to the primary.
     ///
     /// # Errors
-    /// When that is not this server.
+    /// When this server is not the primary.
     pub fn wish(&self, volume: &VolumeName, wish: Wish) -> Result<(), MirrorError> {
         self.primary(volume)?;
         self.desk(volume)?.slot.cast(MirrorMsg::Wish(wish));
         Ok(())
     }
 
-    /// Ends what is under way: a resync, or a check of the copies.
+    /// Cancels a resync or a verification.
     ///
     /// # Errors
-    /// When nothing is under way, or the volume is not open here.
+    /// When neither is running, or this server is not the primary.
     pub fn stop(&self, volume: &VolumeName) -> Result<(), MirrorError> {
         let path = self.primary(volume)?;
         if !is_busy(&path.view()) {
@@ -234,10 +222,10 @@ impl MirrorsHandle {
         Ok(())
     }
 
-    /// What the copy of each other server lacks, as far as this one knows: offsets and lengths in bytes.
+    /// The out-of-sync ranges of each peer, as known here: offsets and lengths in bytes.
     ///
     /// # Errors
-    /// When the copy here is not open.
+    /// When the local replica is not open.
     pub fn lacks(&self, volume: &VolumeName) -> Result<BTreeMap<ServerName, Vec<(u64, u64)>>, MirrorError> {
         let path = self.path(volume)?;
         let inner = self.desk(volume)?;
@@ -249,10 +237,10 @@ impl MirrorsHandle {
         Ok(peers.into_iter().flatten().map(lacks).collect())
     }
 
-    /// Begins to compare the copies; what was found is in the view when it has ended.
+    /// Starts an online verification against `peer`. The result appears in the view.
     ///
     /// # Errors
-    /// When the volume is not open here.
+    /// When this server is not the primary.
     pub fn verify(&self, volume: &VolumeName, peer: &ServerName, repair: bool) -> Result<(), MirrorError> {
         let path = self.primary(volume)?;
         self.desk(volume)?.inner().verified = None;
@@ -260,11 +248,11 @@ impl MirrorsHandle {
         Ok(())
     }
 
-    /// The disk under the copy here had failed and is in order again, an operator says: what is on it
-    /// counts for nothing, and all of it is compared with a good copy. Nothing, where it has not failed.
+    /// Puts a failed disk back into use at an operator's request: its content is distrusted and fully
+    /// compared with a good replica. Does nothing if the disk has not failed.
     ///
     /// # Errors
-    /// When the volume is open here, the registry counts on this copy, or it cannot be opened.
+    /// When this server is the primary, the registry counts this replica as good, or it cannot be opened.
     pub async fn mend(&self, volume: &VolumeName) -> Result<(), MirrorError> {
         let desk = self.desk(volume)?;
         let (send, answer) = oneshot::channel();
@@ -279,10 +267,10 @@ impl MirrorsHandle {
         answer.await.map_err(|_| MirrorError::Closed)?
     }
 
-    /// Makes the volume as large as its data areas allow now; the new size in bytes.
+    /// Grows the volume to the size of its data areas, and returns the new size in bytes.
     ///
     /// # Errors
-    /// When the volume is not open here, or the data path refuses.
+    /// When this server is not the primary, or the data path refuses.
     pub async fn resize(&self, volume: &VolumeName) -> Result<u64, MirrorError> {
         let size = self.primary(volume)?.resize().await?;
         self.desk(volume)?.slot.cast(MirrorMsg::Event(Event::Resized { size }));
@@ -290,7 +278,7 @@ impl MirrorsHandle {
     }
 }
 
-/// A resync or a check is under way.
+/// Whether a resync or verification is running.
 fn is_busy(view: &VolumeView) -> bool {
     view.peers.iter().any(|peer| peer.progress.is_some())
 }

@@ -1,11 +1,11 @@
-//! One mirrored volume on this server.
+//! Runs one mirrored volume on this server.
 //!
-//! Started by the mirrors' supervisor; owns the core's [`Mirror`] and its timers. Lost at a restart:
-//! how far an opening or a resync was. The data path stays open, and with it the device; a volume that
-//! is open here is opened once more under the next epoch, and goes on.
+//! Started by the mirrors' supervisor; owns the core's [`Mirror`] and its timers. A restart loses the
+//! progress of a promotion or resync. The data path and the device stay open, and a primary is promoted again
+//! under the next epoch.
 //!
-//! `opening` opens the copy here, `failed` remembers a disk that failed, `said` hears the data path, and
-//! `perform` does what the core has decided.
+//! The submodules open the local replica, record disk failures, handle the data path's events, and perform
+//! the core's actions.
 
 mod failed;
 mod opening;
@@ -40,51 +40,47 @@ use crate::{
     supervise::Slot,
 };
 
-/// What a mirror's actor is told.
 pub enum MirrorMsg {
     /// The registry has changed.
     Registry,
-    /// Somebody wants the volume open here, or not any more.
+    /// A promotion or demotion was requested.
     Wanted,
-    /// The copy was opened, or not.
+    /// The result of opening the replica.
     Opened(Result<OpenedVolume, VolumeError>),
-    /// Time to try again to open it.
+    /// Retries opening the replica.
     OpenAgain,
-    /// The data path says something.
     Path(VolumeEvent),
-    /// The data path has not answered for some time, or answers again.
+    /// The data path has stopped responding, or responds again.
     Answers(bool),
-    /// What an order came to, a proposal, or a timer.
+    /// The result of a data path request or a proposal, or a timer.
     Event(Event),
-    /// The device is there, or not.
+    /// The result of attaching the device.
     Attached(Result<PathBuf, VolumeError>),
-    /// Something takes longer than it should.
+    /// The device cannot be detached yet.
     Problem(String),
     /// The data path is a secondary again.
     LetGo,
-    /// An operator's word.
+    /// An operator's request.
     Wish(Wish),
-    /// The disk that had failed is in order again, an operator says.
+    /// An operator reports that the failed disk is repaired.
     Mend,
 }
 
-/// The actor.
 pub struct MirrorActor;
 
-/// Where the resource's wish and the machine are.
+/// Progress of promotion and demotion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
     Closed,
-    /// Being opened under this ownership of the group.
+    /// Being promoted in this group epoch.
     Opening(Epoch),
     Open(Epoch),
     Closing,
 }
 
-/// Its state.
 pub struct State {
     context: Arc<Context>,
-    /// Told when the volume is open here no more.
+    /// Notified when the volume is no longer in use.
     keeper: Slot<Look>,
     me: ActorRef<MirrorMsg>,
     volume: VolumeName,
@@ -92,26 +88,26 @@ pub struct State {
     config: Option<Configured>,
     machine: Option<Mirror>,
     phase: Phase,
-    /// The epoch of the volume that was stored last.
+    /// The last stored volume epoch.
     epoch: Epoch,
     orders: Option<Orders>,
     device: Option<PathBuf>,
-    /// A copy is being opened.
+    /// The task that opens the replica.
     opening: Option<JoinHandle<()>>,
-    /// Hands on what the data path says.
+    /// Forwards the data path's events.
     listening: Option<JoinHandle<()>>,
-    /// Looks whether the data path answers.
+    /// Checks that the data path responds.
     watching: Option<JoinHandle<()>>,
     wakes: BTreeMap<Wake, JoinHandle<()>>,
-    /// That the disk has failed is, or is being, remembered.
+    /// The disk failure is recorded, or being recorded.
     remembers: bool,
-    /// The opening that is under way starts over on a disk that had failed.
+    /// The open in progress reinitialises a failed disk.
     mends: bool,
-    /// Openings in a row that failed.
+    /// Consecutive failures to open.
     tries: u32,
-    /// Where the copy here answers primaries, as it was opened.
+    /// The listen addresses with which the replica was opened.
     opened_at: Vec<SocketAddr>,
-    /// The peers that are called: where, and under which epoch.
+    /// The address and epoch of each outgoing peer connection.
     called: BTreeMap<ServerName, (Vec<SocketAddr>, Epoch)>,
 }
 
@@ -177,7 +173,7 @@ impl Actor for MirrorActor {
             MirrorMsg::Event(event) => state.on(event),
             MirrorMsg::Attached(attached) => state.attached(attached),
             MirrorMsg::Problem(why) => {
-                tracing::warn!(volume = %state.volume, why, "the device does not go away yet");
+                tracing::warn!(volume = %state.volume, why, "cannot detach the device yet");
                 state.desk.inner().problem = Some(why);
             }
             MirrorMsg::LetGo => state.let_go(),
@@ -188,7 +184,7 @@ impl Actor for MirrorActor {
     }
 }
 
-/// The peers that the registry has as down: an opening does not wait for them.
+/// The peers that are down in the registry; a promotion does not wait for them.
 fn away(registry: &Registry, peers: &BTreeSet<ServerName>) -> BTreeSet<ServerName> {
     let is_up = |peer: &ServerName| registry.presence(peer).is_some_and(|presence| presence.up);
     peers.iter().filter(|peer| !is_up(peer)).cloned().collect()
@@ -213,7 +209,7 @@ impl State {
         self.remember_failure();
     }
 
-    /// Compares what is wanted with what is, and takes the next step.
+    /// Takes the next step towards the desired state.
     fn reconcile(&mut self) {
         let (wanted, problem) = {
             let inner = self.desk.inner();
@@ -229,13 +225,13 @@ impl State {
                     Err(MirrorError::NotOpen { volume: volume.clone(), why: why.clone() })
                 });
             }
-            return; // or it is being opened: then whoever waits is answered after that
+            return; // if it is still being opened, waiters are answered afterwards
         }
         match (self.phase, wanted) {
             (Phase::Closed, Some(group_epoch)) => {
                 self.set_phase(Phase::Opening(group_epoch));
                 if let (Some(machine), Some(path)) = (&mut self.machine, self.desk.path()) {
-                    // Since it was opened, a primary may have made it another one.
+                    // A primary may have changed the replica since it was opened.
                     machine.own = Some(path.copy());
                     machine.away = away(&self.context.state(), &machine.rules.peers);
                 }
@@ -266,7 +262,7 @@ impl State {
         inner.busy = matches!(phase, Phase::Opening(_) | Phase::Closing);
         inner.up = match (phase, &self.device) {
             (Phase::Open(epoch), Some(device)) => Some((epoch, device.clone())),
-            // Opened once more after a restart of this actor: its device was up all the time.
+            // When promoted again after a restart of this actor, the device stays up throughout.
             (Phase::Opening(epoch), _) => inner.up.take().filter(|(up, _)| *up == epoch),
             _ => None,
         };
@@ -282,7 +278,7 @@ impl State {
         }
     }
 
-    /// The data path is a secondary again, after a closing or an opening that failed.
+    /// The data path is a secondary again, after a demotion or a failed promotion.
     fn let_go(&mut self) {
         self.device = None;
         self.called.clear();

@@ -1,7 +1,7 @@
-//! The mirrored volumes of this server: one actor each, as the configuration says.
+//! Runs one actor for each mirrored volume configured on this server.
 //!
-//! An actor decides nothing and moves no bytes: it hands what happens to the core's machine, and what
-//! that answers to the volume's data path. The data path stays open while its actor restarts.
+//! An actor makes no decisions and moves no data: it feeds events to the core's state machine and passes the
+//! actions to the volume's data path. The data path stays open while its actor restarts.
 
 mod desk;
 mod handle;
@@ -29,7 +29,7 @@ use crate::{
     supervise::{Child, Intensity, Strategy, SupervisorMsg, SupervisorSpec},
 };
 
-/// The table of mirrors; they come and go with the configuration.
+/// The supervisor spec, with one child per volume.
 pub fn children(context: &Arc<Context>, mirrors: &Mirrors) -> SupervisorSpec {
     let all = mirrors.all();
     SupervisorSpec {
@@ -54,8 +54,8 @@ fn child(context: &Arc<Context>, mirrors: &Mirrors, volume: &VolumeName, desk: &
     })
 }
 
-/// Starts an actor for each volume with a copy here, and ends those of others. A volume that is configured
-/// no more is kept until nobody has it open.
+/// Starts an actor for each volume with a local replica, and stops the others. A removed volume is kept until
+/// it is no longer in use.
 pub fn follow(context: &Arc<Context>, mirrors: &Mirrors) {
     let wanted = configured(&context.state(), context.me());
     let mut desks = mirrors.desks();

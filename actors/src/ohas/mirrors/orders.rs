@@ -1,6 +1,6 @@
-//! What the machine asks of the data path, done in order beside the actor: it waits for a disk or a
-//! peer, and the actor must not. What takes long begins in its turn and does not hold up the rest: a
-//! device that goes away may wait for a peer that the next order puts aside.
+//! Executes the state machine's requests to the data path in order, in a separate task, because they can
+//! block on a disk or a peer. Long requests start in order but do not block the queue: a detach may wait for
+//! a peer that the next request excludes.
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
@@ -14,10 +14,9 @@ use tokio::{sync::mpsc, task::JoinHandle};
 use super::mirror_actor::MirrorMsg;
 use crate::ports::volumes::{VolumeError, VolumePath};
 
-/// Between two tries to take a device away that something still uses.
+/// Retry interval for detaching a busy device.
 const AGAIN: Duration = Duration::from_secs(1);
 
-/// One order.
 #[derive(Debug)]
 pub(super) enum Order {
     StoreEpoch(Epoch),
@@ -33,7 +32,7 @@ pub(super) enum Order {
     LetGo,
 }
 
-/// The task that does them; it ends with its owner.
+/// The queue and its task, which is aborted on drop.
 pub(super) struct Orders {
     queue: mpsc::UnboundedSender<Order>,
     task: JoinHandle<()>,
@@ -46,7 +45,7 @@ impl Drop for Orders {
 }
 
 impl Orders {
-    /// For this data path; what comes of the orders goes to `actor`.
+    /// Results are sent to `actor`.
     pub fn to(path: Arc<dyn VolumePath>, actor: ActorRef<MirrorMsg>) -> Self {
         let (queue, mut orders) = mpsc::unbounded_channel();
         let task = tokio::spawn(async move {
@@ -68,9 +67,9 @@ async fn do_one(path: &Arc<dyn VolumePath>, actor: &ActorRef<MirrorMsg>, order: 
     };
     let stored = |stored: Result<(), VolumeError>, event: Event| match stored {
         Ok(()) => say(event),
-        // The node ends, or the volume is being closed: nothing follows from it.
+        // The node is stopping or the volume is being closed: nothing to do.
         Err(VolumeError::Ended) => {}
-        // A management area that does not take a word is a copy that is lost (R27).
+        // A failed write to the management area means a failed replica (R27).
         Err(error) => say(Event::DiskFailed { why: error.to_string() }),
     };
     match order {
@@ -93,7 +92,7 @@ async fn do_one(path: &Arc<dyn VolumePath>, actor: &ActorRef<MirrorMsg>, order: 
         }
         Order::RememberFailure => {
             if let Err(error) = path.remember_failure().await {
-                tracing::warn!(%error, "that the disk has failed is known until the node ends, and not longer");
+                tracing::warn!(%error, "cannot record the disk failure; it is forgotten when the node stops");
             }
         }
         Order::Attach(epoch) => {
@@ -118,7 +117,7 @@ async fn do_one(path: &Arc<dyn VolumePath>, actor: &ActorRef<MirrorMsg>, order: 
                     return;
                 }
                 if let Err(error) = path.become_secondary().await {
-                    tracing::error!(%error, "the volume was not closed in order");
+                    tracing::error!(%error, "the volume was not closed cleanly");
                 }
                 let _gone = actor.cast(MirrorMsg::LetGo);
             });
@@ -131,7 +130,7 @@ async fn attach(path: &dyn VolumePath, epoch: Epoch) -> Result<PathBuf, VolumeEr
     path.attach().await
 }
 
-/// Until it is away; false when the actor is gone, and a later one does it.
+/// Retries until the device is detached. Returns false if the actor is gone; its successor takes over.
 async fn detach(path: &dyn VolumePath, actor: &ActorRef<MirrorMsg>) -> bool {
     while let Err(error) = path.detach().await {
         if error == VolumeError::Ended {

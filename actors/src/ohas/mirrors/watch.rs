@@ -1,4 +1,4 @@
-//! Looks every second whether a volume's data path answers, as the stack does with its other services.
+//! Checks every second that a volume's data path responds.
 
 use std::{sync::Arc, time::Duration};
 
@@ -8,13 +8,12 @@ use tokio::{task::JoinHandle, time};
 use super::mirror_actor::MirrorMsg;
 use crate::ports::volumes::{VolumeEvent, VolumePath};
 
-/// Between two looks.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// An answer that takes longer is told of.
+/// A slower response is reported.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Looks until the path has ended, which the actor is told of as if the path had said so.
+/// Runs until the data path ends, and reports that to the actor as a data path event.
 pub fn watch(path: Arc<dyn VolumePath>, actor: ActorRef<MirrorMsg>) -> JoinHandle<()> {
     tokio::spawn(async move {
         loop {

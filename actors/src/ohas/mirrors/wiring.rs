@@ -1,4 +1,4 @@
-//! What the configuration says of this server's copies: which there are, with whom, and where.
+//! Derives this server's replicas, their peers and their addresses from the configuration.
 
 use std::{
     collections::BTreeMap,
@@ -12,16 +12,15 @@ use tasuki_core::{
     registry::State,
 };
 
-/// A volume with a copy on this server.
+/// A volume with a replica on this server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Configured {
-    /// How its settings bear on the machine.
+    /// The settings for the state machine.
     pub rules: Rules,
-    /// As configured.
     pub disk: MirrorDiskConfig,
 }
 
-/// The volumes of which `me` keeps a copy: those of the groups that it may run.
+/// The volumes with a replica on `me`: those of the groups that it may run.
 #[must_use]
 pub fn configured(registry: &State, me: &ServerName) -> BTreeMap<VolumeName, Configured> {
     let mut found = BTreeMap::new();
@@ -59,8 +58,8 @@ fn rules(
     }
 }
 
-/// The network of a volume's mirror data: the one it names, else the first for that use, else the
-/// first between servers, else the first of all.
+/// A volume's replication network: the one it names, else the first mirror network, else the first
+/// interconnect, else the first network.
 #[must_use]
 pub fn network_of(config: &ClusterConfig, disk: &MirrorDiskConfig) -> Option<NetworkName> {
     let networks = &config.settings.networks;
@@ -74,7 +73,7 @@ pub fn network_of(config: &ClusterConfig, disk: &MirrorDiskConfig) -> Option<Net
         .or_else(|| networks.keys().next().cloned())
 }
 
-/// Where a server answers for a volume. None where it has no address on that network.
+/// A server's listen addresses for a volume; empty if it has no address on the replication network.
 #[must_use]
 pub fn places_of(config: &ClusterConfig, disk: &MirrorDiskConfig, server: &ServerName) -> Vec<SocketAddr> {
     let address = |network: NetworkName| -> Option<IpAddr> {

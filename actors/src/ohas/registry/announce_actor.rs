@@ -1,8 +1,7 @@
-//! Says which words of the registry this member's program reads, and by which key it is known; ends a program
-//! that is too old.
+//! Announces this member's supported feature level and its key, and stops a node that is too old for the
+//! registry.
 //!
-//! Started by the registry's supervisor, of a server and of a witness; owns nothing that a restart
-//! loses.
+//! Started by the registry's supervisor on servers and witnesses. A restart loses nothing.
 
 use std::sync::Arc;
 
@@ -11,19 +10,16 @@ use tasuki_core::registry::{Author, Command, State as Registry};
 
 use crate::{context::Context, follow::Follow, propose::propose};
 
-/// What the announcer is told.
 #[derive(Debug)]
 pub enum AnnounceMsg {
     /// The registry has changed, or it is time to try again.
     Look,
-    /// The others know, or it has to be said again.
+    /// The proposal has finished, successfully or not.
     Told,
 }
 
-/// The actor.
 pub struct AnnounceActor;
 
-/// Its state.
 pub struct State {
     context: Arc<Context>,
     telling: bool,
@@ -80,23 +76,23 @@ impl State {
         tokio::spawn(async move {
             let author = Author::Server(context.me().clone());
             if let Err(error) = propose(&context, author, command, None, Vec::new()).await {
-                tracing::debug!(%error, "the others do not know yet what this program reads");
+                tracing::debug!(%error, "cannot announce this node's version or key yet");
             }
             let _ = me.cast(AnnounceMsg::Told); // the actor may have ended
         });
     }
 }
 
-/// What a program that is too old must not go on with.
+/// Fails if the cluster's feature level is above what this binary supports.
 pub(super) fn readable(context: &Context, registry: &Registry) -> Result<(), String> {
     let (speaks, level) = (context.options.speaks.level, registry.level());
     if speaks >= level {
         return Ok(());
     }
-    Err(format!("TSK-1841: this program reads level {speaks} of the registry, which is at {level}"))
+    Err(format!("TSK-1841: this version supports feature level {speaks}, but the cluster is at {level}"))
 }
 
-/// What has to be said, if anything: of the incarnation that the registry knows (R5).
+/// The announcement that is due, if any, for the registered incarnation (R5).
 fn announcement(context: &Context, registry: &Registry) -> Option<Command> {
     let server = context.me().clone();
     let presence = registry.presence(&server)?;
@@ -123,7 +119,7 @@ mod tests {
     use super::*;
     use crate::mock::{self, Machine};
 
-    /// kiki, whose program reads as much as this.
+    /// The server kiki, whose binary supports `level`.
     async fn presented(machine: &Arc<Machine>, level: Level) -> Arc<Context> {
         let mut context = mock::node(mock::with_a_group(), machine);
         let options = Arc::get_mut(&mut context).map(|context| &mut context.options);

@@ -1,5 +1,5 @@
-//! The door between this server's Raft and the others': every call carries the caller's standing,
-//! and passes the core's [`Gate`] on both sides.
+//! Filters Raft traffic between servers. Every call carries the number of the caller's membership, and passes
+//! the core's [`Gate`] on both sides. Also tracks when a leader was last heard and acknowledged.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -26,36 +26,35 @@ use crate::ports::Clock;
 
 type Metrics = WatchReceiverOf<Registry, RaftMetrics<Registry>>;
 
-/// A call as it travels.
+/// The wire format of a call.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Envelope<T> {
-    /// For which store. Another one of the same server may answer at its place since: it must not
-    /// acknowledge or vote as the one that was lost (R23).
+    /// The addressed Raft id. A new store on the same server must not acknowledge or vote as the one that was
+    /// lost (R23).
     pub to: RaftId,
-    /// What the caller says of its log.
+    /// The caller's membership numbers.
     pub(super) from: Standing,
-    /// The call.
     pub(super) body: T,
 }
 
-/// An answer as it travels.
+/// The wire format of a reply.
 pub(super) type Answer<T> = Result<T, Refused>;
 
-/// The voters as this server's log has them.
+/// The latest voter configuration in this server's log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Voters {
-    /// Two sets while they change.
+    /// Two sets during joint consensus.
     pub configs: Vec<BTreeSet<RaftId>>,
-    /// The number of the entry.
+    /// The membership number.
     pub number: u64,
     /// It is committed, as far as this server knows.
     pub committed: bool,
 }
 
-/// Which membership the gate was told of last, and whether that was committed: it is asked with every beat.
+/// The membership last given to the gate, and whether it was committed. Cached because every heartbeat uses
+/// the gate.
 type Told = Option<(Option<LogId>, bool)>;
 
-/// See the module.
 pub(super) struct Door {
     gate: Mutex<(Gate, Told)>,
     metrics: OnceLock<Metrics>,
@@ -67,20 +66,20 @@ pub(super) struct Door {
     leaders: Mutex<Heard>,
 }
 
-/// What was exchanged with another server since the start.
+/// The successful exchanges with a peer since start-up.
 #[derive(Clone, Copy, Default)]
 struct Contact {
     count: u64,
-    /// The number of the membership that whoever leads had in its log the last time.
+    /// The leader's membership number at the last exchange.
     under: u64,
 }
 
-/// The number of a membership.
+/// The membership number: the highest generation among the members.
 pub(super) fn number_of(membership: &StoredMembership) -> u64 {
     membership.membership().nodes().map(|(_, member): (_, &Member)| member.generation).max().unwrap_or(0)
 }
 
-/// Its voters.
+/// The voter sets.
 pub(super) fn configs_of(membership: &StoredMembership) -> Vec<BTreeSet<RaftId>> {
     let sets = membership.membership().get_joint_config().iter();
     sets.map(|set| set.iter().map(|id| RaftId(*id)).collect()).collect()
@@ -114,11 +113,11 @@ impl Door {
         self.leaders.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A leader of this term calls, and will be answered.
+    /// Records a call from a leader, before it is answered.
     pub(super) fn is_called(&self, by: &Vote) {
         let now = self.clock.now();
         self.answers().note(Term(by.leader_id().term), now);
-        // One of an older term is not followed any more.
+        // A leader of an older term does not count.
         if self.metrics.get().is_none_or(|metrics| *by >= metrics.borrow_watched().vote) {
             self.leaders().led(now);
         }
@@ -129,12 +128,12 @@ impl Door {
         self.leaders().led(sent);
     }
 
-    /// Before anything that could take Raft to this term.
+    /// Must be called before anything that could move Raft to this term.
     pub(super) fn hears_of(&self, term: Term) {
         self.answers().hears_of(term);
     }
 
-    /// Whether this server follows who makes this roll call, and has applied what he has: he is answered then.
+    /// Whether to acknowledge a quorum check: this server follows that leader and has applied its whole log.
     pub(super) fn follows(&self, call: roll::Call, leader: RaftId) -> bool {
         let is_so = self.metrics.get().is_some_and(|metrics| {
             let metrics = metrics.borrow_watched();
@@ -151,12 +150,12 @@ impl Door {
         follows
     }
 
-    /// How long ago somebody has led: on a leader, since its last round that was answered.
+    /// Time since a leader was last heard; on the leader, since its last acknowledged round.
     pub(super) fn since_led(&self) -> Option<Duration> {
         self.leaders().last_led().map(|at| self.clock.now().since(at))
     }
 
-    /// Whether somebody leads, so that no vote is given.
+    /// Whether a leader was heard recently, in which case no vote is granted.
     pub(super) fn is_led(&self) -> bool {
         self.leaders().is_led(&(self.times)(), self.clock.now())
     }
@@ -169,7 +168,7 @@ impl Door {
         self.leaders().stands(self.clock.now());
     }
 
-    /// When this server is to stand for election.
+    /// When this server should stand for election.
     pub(super) fn turn(&self, electorate: &Electorate) -> Option<Timestamp> {
         self.leaders().turn(electorate, &(self.times)())
     }
@@ -184,7 +183,7 @@ impl Door {
         answers.since(term, self.clock.now())
     }
 
-    /// Where it reads this server's log from.
+    /// Connects Raft's metrics, the source of this server's log state.
     pub(super) fn follow(&self, metrics: Metrics) {
         let _ = self.metrics.set(metrics); // once, at the start
     }
@@ -193,7 +192,7 @@ impl Door {
         self.contacts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Uses the gate as of now, and tells when the hold begins or ends.
+    /// Updates the gate from the log, runs `use_it`, and publishes any change of the hold.
     fn with<R>(&self, use_it: impl FnOnce(&mut Gate) -> R) -> R {
         let mut locked = self.gate.lock().unwrap_or_else(PoisonError::into_inner);
         let (gate, told) = &mut *locked;
@@ -243,42 +242,42 @@ impl Door {
         self.with(|gate| gate.on_hold())
     }
 
-    /// Changes of the hold.
+    /// Watches the hold.
     pub(super) fn holds(&self) -> watch::Receiver<bool> {
         self.held.subscribe()
     }
 
-    /// Before a call to another server: what is said of this one, or that it may not speak.
+    /// The state to send with an outgoing call; refused while this server is on hold.
     pub(super) fn speak(&self) -> Result<Standing, Refused> {
         self.with(|gate| if gate.on_hold() { Err(Refused::OnHold) } else { Ok(gate.standing()) })
     }
 
-    /// Before a call from another server is answered.
+    /// Checks an incoming call.
     pub(super) fn admit(&self, call: Call, from: Standing) -> Answer<()> {
         self.with(|gate| gate.admit(call, from))
     }
 
-    /// Another server has refused a call.
+    /// Learns from a peer's refusal that this server's membership is stale.
     pub(super) fn was_refused(&self, by: RaftId, refused: Refused) {
         if let Refused::Stale { committed } = refused {
             self.heard(Standing { me: by, number: committed, committed });
         }
     }
 
-    /// Entries went from one to the other, and were acknowledged. Whoever led had a membership of this
-    /// number: a server that is behind must not take that for its own (R19).
+    /// Records a successful append in either direction. `under` is the leader's membership number, which a
+    /// lagging server must not take for its own (R19).
     pub(super) fn exchanged(&self, with: RaftId, under: u64) {
         let mut contacts = self.contacts();
         let contact = contacts.entry(with).or_default();
         *contact = Contact { count: contact.count + 1, under };
     }
 
-    /// Under which membership that was so the last time.
+    /// The leader's membership number at the last exchange with a peer.
     pub(super) fn exchanged_under(&self, with: RaftId) -> Option<u64> {
         self.contacts().get(&with).map(|contact| contact.under)
     }
 
-    /// How often that was so since the start.
+    /// The number of exchanges with a peer since start-up.
     pub(super) fn exchanges(&self, with: RaftId) -> u64 {
         self.contacts().get(&with).map_or(0, |contact| contact.count)
     }

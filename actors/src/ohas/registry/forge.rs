@@ -1,9 +1,9 @@
-//! One of two goes on alone: the voters become this server only, without the other's vote (R16).
+//! Forced reconfiguration of a two-node cluster: the winner of the tie-break makes itself the only voter,
+//! without the other's vote (R16).
 //!
-//! openraft has no call for it. So a leader that the tie-break elected, with an id that no server
-//! has, appends the entry through the ordinary door: first a beat in a new term, after which this
-//! server acknowledges nothing of an older leader, and only then, behind everything that its log
-//! has, the membership.
+//! openraft has no API for this, so two `AppendEntries` calls are injected from a synthetic leader id. An
+//! empty one in a higher term shuts out any older leader. Only then does the second append the single-voter
+//! membership at the end of the log.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -29,12 +29,12 @@ use super::{
     raft_node::RaftNode,
 };
 
-/// The leader that the tie-break elects. Raft ids of servers begin with one.
+/// The synthetic leader's id. Real Raft ids start at 1.
 const VIRTUAL: u64 = 0;
 /// The last entry of a log, and the last membership in it.
 pub type LogEnd = (Option<LogId>, Arc<StoredMembership>);
 
-/// Between freezing and appending another leader may come up; not often.
+/// Another leader may appear between the freeze and the append, though rarely.
 const TRIES: u32 = 10;
 
 impl RaftNode {
@@ -52,23 +52,23 @@ impl RaftNode {
         (!own.configs.is_empty()).then_some(own)
     }
 
-    /// Whether this server only listens.
+    /// Whether this server is on hold: it receives Raft traffic but initiates none.
     #[must_use]
     pub fn on_hold(&self) -> bool {
         self.door.on_hold()
     }
 
-    /// From now on this server only listens: the other one has gone on alone.
+    /// Puts this server on hold, because the other one has continued alone.
     pub fn hold(&self) {
         self.door.hold();
     }
 
-    /// The record says that this server may take part.
+    /// Ends the hold, once the tie-break record allows this server to take part.
     pub fn lift_hold(&self) {
         self.door.lift();
     }
 
-    /// Keeps Raft to what the gate says, until Raft stops.
+    /// Enforces the hold on Raft until Raft stops.
     pub async fn keep_gate(&self) {
         let (mut metrics, mut holds) = (self.raft.metrics(), self.door.holds());
         loop {
@@ -85,8 +85,8 @@ impl RaftNode {
         }
     }
 
-    /// A leader or candidate stops being one; for a follower a new term would only depose whom it
-    /// follows.
+    /// Makes a leader or candidate step down. A follower is left alone: a new term would only depose its
+    /// leader.
     async fn step_down(&self) {
         let state = self.raft.server_metrics().borrow_watched().state;
         if matches!(state, ServerState::Leader | ServerState::Candidate)
@@ -96,7 +96,7 @@ impl RaftNode {
         }
     }
 
-    /// A beat of the virtual leader in a new term: its claim, when it was accepted.
+    /// Injects a heartbeat of the synthetic leader in a new term. Returns its vote if it was accepted.
     async fn freeze(&self) -> Result<Option<Vote>, String> {
         let term = self.raft.with_raft_state(|state| state.vote_ref().leader_id().term).await;
         let vote = Vote::new_committed(term.map_err(|error| error.to_string())? + 1, VIRTUAL);
@@ -107,20 +107,19 @@ impl RaftNode {
         Ok(accepted.then_some(vote))
     }
 
-    /// A caller leads in the very term in which this server stepped down by itself: neither vote is above
-    /// the other, so that the caller would be refused for ever and not know why. A newer term makes it
-    /// stand again.
+    /// Bumps the term if the caller leads in the very term in which this server stepped down. Neither vote is
+    /// then higher, so the caller would be rejected for ever; a newer term makes it stand again.
     pub(super) async fn part_terms(&self, caller: &Vote, mine: &Vote) {
         let (caller, mine) = (caller.leader_id(), mine.leader_id());
         if caller.term == mine.term
             && mine.voted_for == VIRTUAL
             && let Err(error) = self.freeze().await
         {
-            tracing::debug!(error, "the term stays; the next call tries again");
+            tracing::debug!(error, "cannot advance the term; retrying at the next call");
         }
     }
 
-    /// The end of this server's log, as of now.
+    /// The current end of this server's log.
     ///
     /// # Errors
     /// When Raft has stopped.
@@ -138,18 +137,18 @@ impl RaftNode {
         Ok(matches!(answer, AppendEntriesResponse::Success))
     }
 
-    /// Makes this server the only voter, behind everything in its log, and elects it. The caller
-    /// holds the tie-break for at least this number. Answers the number of the membership.
+    /// Appends a membership with this server as the only voter, and starts an election. The caller holds the
+    /// tie-break for a membership number of at least `least`. Returns the new number.
     ///
-    /// Without a record this server must have been on hold since before the other was fenced, and
-    /// still be (R19): the hold ends when the other is heard, and one that was heard after it was
-    /// fenced may itself break the tie later.
+    /// Without a record, this server must have been on hold continuously since before the other was fenced
+    /// (R19). The hold ends when the other is heard, and a server heard after its fencing may later break the
+    /// tie itself.
     ///
-    /// `too_early` is the end of the log as a planted fault has read it before; none otherwise.
+    /// `too_early` is a stale end of the log, which only an injected bug supplies.
     ///
     /// # Errors
-    /// When this server is not in every quorum of the last voters in its log, the other was heard
-    /// again, or Raft has stopped.
+    /// When this server is not in every quorum of the last voters in its log, the other was heard again, or
+    /// Raft has stopped.
     pub async fn go_on_alone(
         &self,
         least: u64,
@@ -160,9 +159,9 @@ impl RaftNode {
         for _ in 0..TRIES {
             let Some(vote) = self.freeze().await? else { continue };
             if !has_record && !self.on_hold() {
-                return Err("the other server is heard again".into());
+                return Err("the other server is reachable again".into());
             }
-            // Only now: nothing can be appended any more but by a still newer leader.
+            // Read the log only after the freeze: now only a still newer leader can append.
             let (last, membership) = match &too_early {
                 Some(end) => end.clone(),
                 None => self.log_end().await?,
@@ -185,10 +184,9 @@ impl RaftNode {
                 return Ok(number);
             }
         }
-        Err("other leaders come up again and again".into())
+        Err("other leaders keep appearing".into())
     }
 
-    /// Whether a server has a vote.
     #[must_use]
     pub fn votes(&self, id: RaftId) -> bool {
         self.door.voters().is_some_and(|voters| voters.configs.iter().any(|set| set.contains(&id)))

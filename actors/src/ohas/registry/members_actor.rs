@@ -1,7 +1,7 @@
-//! Keeps Raft's members in step with the servers that have joined, and the tie-break record of two
-//! in step with them. Acts on the leader only.
+//! Reconciles Raft's membership with the joined servers, and the two-node tie-break record with the
+//! membership. Acts only on the leader.
 //!
-//! Started by the registry's supervisor; owns nothing that a restart loses.
+//! Started by the registry's supervisor. A restart loses nothing.
 
 use std::{sync::Arc, time::Duration};
 
@@ -30,30 +30,26 @@ use crate::{
     follow::{Alarm, Follow, until_beat},
 };
 
-/// Something that may matter has changed.
 #[derive(Debug)]
 pub enum MembersMsg {
-    /// Compare, and change one thing.
+    /// Reconciles, making at most one change.
     Look,
-    /// A change has ended.
     Done(Box<Done>),
 }
 
-/// The actor.
 pub struct MembersActor;
 
-/// Its state.
 pub struct State {
     context: Arc<Context>,
-    /// The change that is under way. It may wait for a quorum that is lost, and it holds Raft and the
-    /// store: it ends with this actor.
+    /// The change in progress. It is aborted with this actor, because it may wait for a lost quorum while it
+    /// holds Raft and the store.
     step: Option<JoinHandle<()>>,
     absences: Absences,
-    /// What is known of the tie-break record, since when.
+    /// The last read of the tie-break record, and its time.
     reading: Option<(Reading, Timestamp)>,
-    /// What keeps it from being in order.
+    /// The current problem with the record.
     trouble: Option<String>,
-    /// Set while this server leads.
+    /// Armed while this server leads.
     again: Alarm,
     _follow: [Follow; 3],
 }
@@ -66,7 +62,7 @@ impl Drop for State {
     }
 }
 
-/// Between two readings of a record that was fine, in detection times.
+/// Interval between reads of a healthy record, in multiples of `detect`.
 const READ_AGAIN: u32 = 10;
 
 impl Actor for MembersActor {
@@ -110,10 +106,10 @@ impl Actor for MembersActor {
         let leading = state.context.leading.borrow().as_ref().map(|leading| leading.term);
         let raft = state.context.raft.borrow().clone();
         let Some(term) = leading else {
-            (state.absences, state.reading) = (Absences::default(), None); // each leader's own
+            (state.absences, state.reading) = (Absences::default(), None); // valid for one leadership only
             return Ok(());
         };
-        // With every second round, so that nobody is woken for this alone.
+        // Aligned with every second round, to avoid an extra wake-up.
         state.again.set(Some(until_beat(state.context.born, state.context.timing().beat * 4)));
         if let Some(raft) = raft.filter(|_| state.step.is_none())
             && let Some(step) = state.next_step(&raft, term)
@@ -138,12 +134,12 @@ impl State {
             self.reading = Some((reading, self.context.ports.clock.now()));
         }
         if let Err(error) = done.outcome {
-            tracing::debug!(error, "Raft's members were not changed; looking again");
+            tracing::debug!(error, "Raft membership change failed; retrying");
             self.reading = None;
         }
     }
 
-    /// What is known of the record at its place; nothing after some time, so that its loss is seen.
+    /// The cached read of the record. It expires, so that a lost record is noticed.
     fn found(&self, place: Option<&str>, now: Timestamp, term: Term) -> Found {
         let detect = self.context.timing().detect;
         let known = self.reading.as_ref().filter(|(reading, at)| {
@@ -183,7 +179,7 @@ impl State {
         if found != Found::NotRead && self.trouble != trouble {
             match &trouble {
                 Some(text) => context.tell("tie-break-trouble", "cluster", format!("TSK-1781: {text}")),
-                None => context.tell("tie-break-fine", "cluster", "the tie-break record is in order again"),
+                None => context.tell("tie-break-fine", "cluster", "the tie-break record is healthy again"),
             }
             self.trouble = trouble;
         }

@@ -1,4 +1,4 @@
-//! One change of Raft's members, or of the tie-break record that goes with them, and how it is made.
+//! Executes one change of Raft's membership or of the tie-break record.
 
 use std::sync::Arc;
 
@@ -16,40 +16,39 @@ use super::{
 };
 use crate::{context::Context, ports::RegisterPlace, propose::propose};
 
-/// One change of Raft's members, or of the tie-break record that goes with it.
 #[derive(Debug)]
 pub enum Step {
-    /// A server that has joined receives the registry.
+    /// Adds a joined server as a learner.
     Listen(RaftId, Member),
-    /// The voters, or the record of two: see [`roster`]. Where the record is, and the number of the
-    /// membership that this follows.
+    /// Changes the voters or the tie-break record: see [`roster`]. Carries the record's location and the
+    /// preceding membership number.
     Roster(roster::Step, Option<(String, RegisterPlace)>, u64),
-    /// A store that belongs to no server any more is removed.
+    /// Removes a Raft id that no longer belongs to a server.
     Forget(RaftId, ServerName),
-    /// All members read more words than they may write: from here on they may.
+    /// Raises the feature level, once all members support it.
     Raise(Level, Vec<(Key, Revision)>),
 }
 
 impl Step {
-    /// For people; reading and noting are not worth a line.
+    /// The event text; `None` for routine steps.
     #[must_use]
     pub fn text(&self) -> Option<String> {
         match self {
-            Self::Listen(_, member) => Some(format!("{} receives the registry", member.server)),
+            Self::Listen(_, member) => Some(format!("adding {} as a Raft learner", member.server)),
             Self::Roster(roster::Step::Vote { voters, number }, ..) => {
                 let ids: Vec<String> = voters.iter().map(ToString::to_string).collect();
                 Some(format!("the voters are {} (membership {number})", ids.join(", ")))
             }
             Self::Roster(roster::Step::HandOver(owner), ..) => {
-                Some(format!("leadership goes to store {owner}, which the tie-break record names"))
+                Some(format!("transferring leadership to Raft id {owner}, which the tie-break record names"))
             }
             Self::Roster(..) => None,
-            Self::Raise(level, _) => Some(format!("all members read level {level} of the registry")),
-            Self::Forget(id, server) => Some(format!("the old store of {server} ({id}) is forgotten")),
+            Self::Raise(level, _) => Some(format!("all members support feature level {level}")),
+            Self::Forget(id, server) => Some(format!("removing the old Raft id of {server} ({id})")),
         }
     }
 
-    /// Makes it, as the leader of this term.
+    /// Executes the step as the leader of `term`.
     pub async fn perform(
         self,
         context: &Arc<Context>,
@@ -86,18 +85,19 @@ impl Step {
                     }
                     None => Err("the record was not read".into()),
                 },
-                (roster::Step::Read | roster::Step::Write { .. }, None) => Err("there is no register".into()),
+                (roster::Step::Read | roster::Step::Write { .. }, None) => {
+                    Err("no tie-break store is configured".into())
+                }
             },
         };
         Done { outcome, reading: fresh }
     }
 }
 
-/// How a change has ended.
+/// The result of a step.
 #[derive(Debug)]
 pub struct Done {
-    /// Whether it was made, or why not.
     pub outcome: Result<(), String>,
-    /// What is known of the tie-break record since.
+    /// The tie-break record, if the step read or wrote it.
     pub reading: Option<Reading>,
 }

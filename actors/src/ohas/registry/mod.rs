@@ -1,4 +1,4 @@
-//! The cluster registry: Raft, its members, and this server's own place in it.
+//! The cluster registry: Raft, its membership, and this server's registration.
 
 pub mod announce_actor;
 mod door;
@@ -29,7 +29,8 @@ use crate::{
     supervise::{Child, Intensity, Slot, Strategy, SupervisorSpec},
 };
 
-/// The table: what works on Raft is restarted with it. Presence gives back the lease when it leaves.
+/// The supervisor spec: actors that use Raft restart with it. The presence actor needs `lease` to release it
+/// when leaving.
 pub fn children(
     context: &Arc<Context>,
     presence: &Slot<PresenceMsg>,

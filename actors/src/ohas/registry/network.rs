@@ -1,5 +1,5 @@
-//! openraft's calls over the port to the peers. Bodies are JSON: entries of two versions of Tasuki
-//! differ by fields, and a format without names could not read the other's.
+//! Implements openraft's network over the peer transport. Bodies are JSON, because versions of Tasuki differ
+//! in their fields and a positional format could not be read across versions.
 
 use std::{future::Future, sync::Arc, time::Duration};
 
@@ -24,49 +24,44 @@ use tasuki_storage::raft_types::{Member, Registry, Snapshot, SnapshotMeta, Vote}
 use super::door::{Answer, Door, Envelope};
 use crate::ports::{Clock, PeerAddress, PeerError, PeerMethod, PeerTransport};
 
-/// The times that this server goes by now.
+/// Returns the timing currently in effect.
 pub type Present = Arc<dyn Fn() -> Timing + Send + Sync>;
 
-/// What Raft needs of the outside.
+/// Raft's external dependencies.
 pub struct Outside {
-    /// Calls to the others.
     pub peers: Arc<dyn PeerTransport>,
-    /// The same for calls without entries: signs of life.
+    /// The transport for heartbeats, which carry no entries.
     pub signs: Arc<dyn PeerTransport>,
-    /// The time.
     pub clock: Arc<dyn Clock>,
-    /// The cluster's times, as of now.
     pub times: Present,
-    /// Whether this server renews leases while it leads: the rounds for that are its beats. It also stands for
-    /// election by itself; Raft's own timers are those of witnesses.
+    /// Whether this server renews leases while it leads. The renewal rounds then serve as Raft heartbeats,
+    /// and the server times its own elections. Only witnesses use Raft's timers.
     pub sends_rounds: bool,
 }
 
-/// Makes one connection a peer.
+/// Creates one connection per peer.
 pub struct Network {
     pub(super) outside: Outside,
     pub(super) door: Arc<Door>,
 }
 
-/// A snapshot behind a slow line takes minutes. One that does not move is given up long before, by the
-/// transport.
+/// A snapshot over a slow link takes minutes. The transport aborts a stalled transfer much earlier.
 const SNAPSHOT: Duration = Duration::from_secs(600);
 
-/// What the slowest line carries in a second: what is long may take longer. A hundred entries, or one with a
-/// large configuration, would else be sent again and again and never arrive.
+/// Assumed minimum throughput in bytes per second, which extends the timeout of large appends. Otherwise a
+/// big batch or configuration would be resent for ever and never arrive.
 const SLOWEST: u32 = 32 << 10;
 
-/// How long a peer may take for a call of a leader. openraft gives every append one beat, which a disk that syncs
-/// slowly would never keep: the entries would be sent again and again and never be acknowledged.
+/// Timeout of a leader's call. openraft allows each append one heartbeat interval, which a slowly syncing
+/// disk would never meet: the entries would be resent for ever and never acknowledged.
 pub(super) fn patience(timing: &Timing, entries: bool) -> Duration {
     if entries {
         timing.lease // the peer syncs them before it answers
     } else {
-        timing.vote_patience().max(timing.election_max * 3 / 5) // whoever can be elected can lead
+        timing.vote_patience().max(timing.election_max * 3 / 5) // a link fast enough for votes is fast enough to lead
     }
 }
 
-/// One peer.
 pub struct Connection {
     peers: Arc<dyn PeerTransport>,
     door: Arc<Door>,
@@ -75,7 +70,6 @@ pub struct Connection {
     times: Present,
 }
 
-/// Where a member is reached.
 #[must_use]
 pub fn address_of(member: &Member) -> PeerAddress {
     PeerAddress { server: member.server.clone(), addresses: member.addresses.clone(), port: member.port }
@@ -100,7 +94,7 @@ impl RaftNetworkFactory<Registry> for Network {
     }
 }
 
-/// For a vote: nearly all that openraft waits itself, so that a path that did not answer is known.
+/// Slightly below openraft's own timeout, so that the transport learns which path did not answer.
 fn for_a_vote(option: &RPCOption) -> Duration {
     option.hard_ttl() * 19 / 20
 }
@@ -132,7 +126,7 @@ impl Connection {
         })?;
         let answer: Answer<A> =
             serde_json::from_slice(&answer).map_err(|e| RPCError::Network(NetworkError::new(&e)))?;
-        // One that refuses is tried again, but not as often as one that answers.
+        // Report a refusal as unreachable, so that Raft backs off.
         answer.map_err(|refused| RPCError::Unreachable(Unreachable::new(&self.refused(refused))))
     }
 
@@ -211,7 +205,7 @@ impl RaftNetworkV2<Registry> for Connection {
     }
 }
 
-/// Length of the head (8 bytes), the head as JSON, the data.
+/// Layout: the header's length (8 bytes), the header as JSON, the data.
 fn encode_snapshot(
     to: RaftId,
     from: Standing,
@@ -228,7 +222,7 @@ fn encode_snapshot(
 
 /// Reads what [`encode_snapshot`] wrote.
 pub(super) fn decode_snapshot(body: &[u8]) -> Result<Envelope<(Vote, Snapshot)>, String> {
-    let short = || "the snapshot is cut off".to_owned();
+    let short = || "the snapshot is truncated".to_owned();
     let (length, rest) = body.split_first_chunk::<8>().ok_or_else(short)?;
     let length = usize::try_from(u64::from_be_bytes(*length)).map_err(|_| short())?;
     let (head, data) = rest.split_at_checked(length).ok_or_else(short)?;

@@ -1,8 +1,8 @@
-//! This server's own place in the registry: it presents itself, notices when it has been judged,
-//! and leaves in order.
+//! Maintains this server's registration: registers each incarnation, self-fences when it has been declared
+//! dead, and leaves gracefully.
 //!
-//! Started by the registry's supervisor. Lost at a restart: a leave that was under way, which the
-//! registry still wishes and which is then begun again.
+//! Started by the registry's supervisor. A restart interrupts a leave in progress, which starts again because
+//! the registry still requests it.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -35,12 +35,11 @@ use crate::{
     supervise::Slot,
 };
 
-/// What the presence actor is told.
 #[derive(Debug)]
 pub enum PresenceMsg {
     /// The registry has changed.
     Look,
-    /// What became of presenting this server.
+    /// The result of registering this incarnation.
     Presented(Incarnation, Result<(), RegistryError>),
     /// The proposal that reports the watchdog or the leftovers has ended, with success or not.
     Told,
@@ -50,33 +49,31 @@ pub enum PresenceMsg {
     Leave(AfterStop),
 }
 
-/// The actor.
 pub struct PresenceActor;
 
-/// Its state.
 pub struct State {
     context: Arc<Context>,
     lease: Slot<LeaseMsg>,
     presenting: bool,
-    /// What the leader was asked last to admit.
+    /// The last admission request sent to the leader.
     asked: Option<NewBoot>,
     asking: bool,
-    /// The revision of this server's presence that the leader has called outdated.
+    /// The revision of this server's presence that the leader rejected as stale.
     outdated: Option<Revision>,
     telling: bool,
     leaving: bool,
-    /// What the guard was told of the end that is coming.
+    /// The after-stop action last given to the guard.
     wish: Option<AfterStop>,
-    /// Since when it waits to leave without a lease.
+    /// Since when this server has been waiting to leave without a lease.
     unleased: Option<Timestamp>,
-    /// The servers that are up: as which incarnation, and since when by their own clocks.
+    /// The incarnation and start time (by its own clock) of each server that is up.
     began: Began,
     _follow: [Follow; 2],
 }
 
-/// How long one that leaves waits for the last words of the others.
+/// How long a leaving server waits for the others to report that they have stopped.
 const LAST_TO_LEAVE: Duration = Duration::from_secs(30);
-/// So many times `detect` a server that is to stop waits for a lease, or for its vote to be taken.
+/// How long a stopping server waits for a lease or for the removal of its vote, in multiples of `detect`.
 const PATIENCE: u32 = 3;
 
 type Began = BTreeMap<ServerName, (Incarnation, WallTime)>;
@@ -146,7 +143,7 @@ impl Actor for PresenceActor {
                         );
                     }
                     Err(RegistryError::Refused(Refusal::MovedOn { then, .. })) => state.outdated = Some(then),
-                    Err(error) => tracing::info!(%error, "not presented yet; trying again"),
+                    Err(error) => tracing::info!(%error, "not registered yet; retrying"),
                 }
                 state.look(&me);
             }
@@ -162,7 +159,7 @@ impl Actor for PresenceActor {
 }
 
 impl State {
-    /// A server that has just begun has said when, by its clock. The leader hears of that at once.
+    /// Detects clock skew. A starting server reports its wall time, which reaches the leader at once.
     fn compare_clocks(&mut self) {
         let own = self.context.ports.clock.wall();
         let before = std::mem::replace(&mut self.began, began(&self.context.state()));
@@ -179,8 +176,8 @@ impl State {
         let registry = self.context.state();
         let Some(presence) = registry.presence(self.context.me()).cloned() else { return };
         if presence.raft_id > self.context.options.raft_id {
-            // R23: another store has taken this server's place.
-            self.context.ports.guard.stand_down("this data folder has been replaced by another one");
+            // R23: a newer store has replaced this one.
+            self.context.ports.guard.stand_down("this data directory has been replaced by another one");
             return;
         }
         let mine = *self.context.incarnation.borrow();
@@ -192,7 +189,7 @@ impl State {
             return;
         }
         if presence.incarnation < mine {
-            return; // presented, and not applied here yet
+            return; // registered, but not applied here yet
         }
         if presence.incarnation > mine || !presence.up {
             if !self.leaving {
@@ -213,15 +210,15 @@ impl State {
             Leave::Waits(farewell) => {
                 self.leaves(Some(farewell));
                 if self.is_without_lease() {
-                    self.leave(farewell); // nothing runs here, and no quorum is left to be kept
+                    self.leave(farewell); // nothing runs here, and there is no quorum to preserve
                 }
             }
-            // To the others this server is lost, and comes back as another incarnation.
+            // The others see this server as lost; it returns as a new incarnation.
             Leave::Goes(Farewell::Reset) => {
                 if !std::mem::replace(&mut self.leaving, true) {
                     let server = format!("server/{}", self.context.me());
                     self.context.tell("server-reset", server, "is being reset");
-                    self.context.ports.guard.reset("a final action of the recovery says so");
+                    self.context.ports.guard.reset("requested by a recovery's final action");
                 }
             }
             Leave::Goes(farewell) => {
@@ -231,7 +228,7 @@ impl State {
         }
     }
 
-    /// The guard ends this server as it was meant to, should its node not live to say so.
+    /// Gives the guard the after-stop action in advance, in case the node dies first.
     fn leaves(&mut self, farewell: Option<Farewell>) {
         let after = match farewell {
             Some(Farewell::Away(after)) => Some(after),
@@ -253,7 +250,7 @@ impl State {
         now.since(since) > self.context.timing().detect * PATIENCE
     }
 
-    /// R10: who fences by watchdog has to know that this incarnation's guard has armed one.
+    /// R10: watchdog fencing requires that this incarnation's guard is known to have armed one.
     fn tell_watchdog(&mut self, me: &ActorRef<PresenceMsg>, presence: &Presence) {
         let watchdog = self.context.ports.guard.watchdog();
         let Some(timeout) = watchdog.filter(|_| watchdog != presence.watchdog && !self.telling) else {
@@ -265,14 +262,14 @@ impl State {
         tokio::spawn(async move {
             let command = Command::WatchdogArmed { server: server.clone(), incarnation, timeout };
             if let Err(error) = propose(&context, Author::Server(server), command, None, Vec::new()).await {
-                tracing::info!(%error, "the others do not know of the watchdog yet");
+                tracing::info!(%error, "cannot report the watchdog yet");
             }
             let _ = me.cast(PresenceMsg::Told); // the actor may have ended
         });
     }
 
     /// R42: keeps the registry's list of this server's leftovers current. Returns whether the registry lacks
-    /// one: then this node must not present itself yet, or the leader could give it the blocked group.
+    /// one: then this node must not register yet, or the leader could give it the blocked group.
     fn report_leftovers(
         &mut self,
         me: &ActorRef<PresenceMsg>,
@@ -354,7 +351,7 @@ impl State {
     }
 
     fn warn_of_clock(&self, server: &ServerName, its: WallTime, leader: WallTime) {
-        let text = format!("TSK-1214: the clock of {server} says {its}, and that of the leader {leader}");
+        let text = format!("TSK-1214: the clock of {server} reads {its}, but the leader's reads {leader}");
         self.context.tell("clock-warning", format!("server/{server}"), text);
     }
 
@@ -364,7 +361,7 @@ impl State {
             let (context, lease) = (self.context.clone(), self.lease.clone());
             let server = format!("server/{}", context.me());
             let what = match farewell {
-                Farewell::Back => "is stopping over a failure, and begins anew then",
+                Farewell::Back => "is stopping because of a failure, and will restart",
                 Farewell::Away(_) | Farewell::Reset => "is stopping",
             };
             context.tell("server-leaving", server, what);
@@ -374,27 +371,30 @@ impl State {
                     context.ports.guard.leave(after);
                     context.left.send_replace(true);
                 } else {
-                    // It starts the next node once nothing is left of what ran.
-                    context.ports.guard.stand_down("this server left over a failure, and begins anew");
+                    // The guard starts a new node once all resources have stopped.
+                    context
+                        .ports
+                        .guard
+                        .stand_down("this server left because of a failure, and is restarting");
                 }
             });
         }
     }
 }
 
-/// R7, in this order: groups stopped, requests void, lease ended in the guard and acknowledged by
-/// it, then the entry.
+/// R7, in this order: stop the groups, void pending lease requests, end the lease in the guard and await its
+/// confirmation, then commit the stop.
 async fn leave(context: &Arc<Context>, lease: &Slot<LeaseMsg>) {
     let me = context.me().clone();
     let mut registry = context.registry.subscribe();
-    // Told to go without a quorum: for as long as the lease lasts.
+    // Without a quorum, this waits at most until the lease expires.
     while !leaving::has_stopped(&context.state(), &me) && context.holds_lease() {
         let _ = tokio::time::timeout(Duration::from_millis(100), registry.changed()).await;
     }
     let others = leaving::all_leave(&context.state(), &me);
     let leads = context.leading.borrow().is_some();
     match &others {
-        // The last to leave: without it the others could not say that they have stopped.
+        // The leader leaves last: the others need it to commit their stops.
         Some(others) if leads => have_left(context, others).await,
         Some(_) => {}
         None => {
@@ -410,7 +410,7 @@ async fn leave(context: &Arc<Context>, lease: &Slot<LeaseMsg>) {
     if !planted::is(Planted::EarlyFarewell)
         && let Err(error) = context.ports.guard.end_lease().await
     {
-        // Not provably stopped: the others wait for the lease's end, as for a lost server.
+        // The stop is not proven, so the others wait for lease expiry, as for a lost server.
         tracing::error!(%error, "the guard did not confirm that everything has stopped");
         return;
     }
@@ -419,11 +419,11 @@ async fn leave(context: &Arc<Context>, lease: &Slot<LeaseMsg>) {
     if incarnation.0 > 0 && !last {
         let command = Command::ServerStopped { server: me.clone(), incarnation };
         if let Err(error) = propose(context, Author::Server(me.clone()), command, None, Vec::new()).await {
-            tracing::warn!(%error, "the cluster was not told of the stop; it will wait for the lease's end");
+            tracing::warn!(%error, "cannot report the stop; the cluster will wait for lease expiry");
         }
     }
     if let Some(mut others) = others.filter(|_| !last) {
-        // Each of them needs a quorum for its last word, and the leader waits for all.
+        // Each of them needs a quorum to commit its stop, and the leader waits for all.
         let leader = context.raft_status.borrow().leader.clone();
         others.retain(|other| Some(other) != leader.as_ref());
         have_left(context, &others).await;
@@ -431,8 +431,7 @@ async fn leave(context: &Arc<Context>, lease: &Slot<LeaseMsg>) {
     context.tell("server-stopped", format!("server/{me}"), "has stopped");
 }
 
-/// Waits until these servers are down in the registry, or are not heard any more. Not for ever: one may
-/// hang.
+/// Waits until these servers are down in the registry or silent, with a timeout in case one hangs.
 async fn have_left(context: &Context, servers: &BTreeSet<ServerName>) {
     let (mut registry, mut view) = (context.registry.subscribe(), context.view.subscribe());
     let gone = |server: &ServerName| {
@@ -453,8 +452,8 @@ async fn have_left(context: &Context, servers: &BTreeSet<ServerName>) {
     let _ = tokio::time::timeout(LAST_TO_LEAVE, all_gone).await;
 }
 
-/// R22: one of two waits until the leader has narrowed the voters to itself, so that it goes on
-/// without asking the tie-break. Not for ever: then the tie-break is asked.
+/// R22: in a two-node cluster, waits until the leader is the only voter, so that it continues without the
+/// tie-break. After a timeout it has to use the tie-break.
 async fn give_vote_up(context: &Arc<Context>) {
     let voters = |status: &RaftStatus| status.voters.clone();
     let two = |status: &RaftStatus| voters(status).len() == 2 && voters(status).contains(context.me());
@@ -464,11 +463,11 @@ async fn give_vote_up(context: &Arc<Context>) {
     }
     let given = status.wait_for(|status| !two(status));
     if tokio::time::timeout(context.timing().detect * PATIENCE, given).await.is_err() {
-        tracing::warn!("this server still votes: the other one will ask the tie-break");
+        tracing::warn!("this server is still a voter: the other one will need the tie-break");
     }
 }
 
-/// Spares the others an election.
+/// Transfers leadership, which saves the others an election.
 async fn hand_leadership_over(context: &Arc<Context>) {
     let Some(raft) = context.raft.borrow().clone() else { return };
     let up = |server: &ServerName| {
@@ -483,7 +482,7 @@ async fn hand_leadership_over(context: &Arc<Context>) {
     heirs.sort();
     let Some((_, heir)) = heirs.first() else { return };
     if let Err(error) = raft.transfer_leadership(*heir).await {
-        tracing::warn!(%error, "leadership was not handed over; the others will elect");
+        tracing::warn!(%error, "cannot transfer leadership; the others will hold an election");
         return;
     }
     let mut status = context.raft_status.subscribe();
@@ -497,7 +496,7 @@ mod tests {
     use super::*;
     use crate::mock::{self, Machine};
 
-    /// kiki, which has presented itself.
+    /// The server kiki, registered.
     async fn presented(machine: &Arc<Machine>) -> Arc<Context> {
         let context = mock::node(mock::with_a_group(), machine);
         mock::found(&context).await;

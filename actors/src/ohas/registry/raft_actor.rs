@@ -1,7 +1,7 @@
-//! Owns Raft and the store below it.
+//! Owns Raft and its store.
 //!
-//! Started by the registry's supervisor. Lost at a restart: nothing; the store is opened again.
-//! That is also what mends a store error: Raft stops at one for good.
+//! Started by the registry's supervisor. A restart loses nothing and reopens the store. This is also the
+//! recovery from a store error, which is fatal to Raft.
 
 use std::{net::IpAddr, sync::Arc};
 
@@ -29,17 +29,15 @@ use crate::{
 #[derive(Debug)]
 pub struct Stopped(String);
 
-/// The actor.
 pub struct RaftActor;
 
-/// Its state.
 pub struct State {
     context: Arc<Context>,
     raft: RaftNode,
     tasks: Vec<JoinHandle<()>>,
 }
 
-/// A server's place in Raft as the configuration has it.
+/// A server's Raft member entry, from the configuration.
 #[must_use]
 pub fn member_of(config: &ClusterConfig, server: &ServerName) -> Member {
     let settings = &config.settings;
@@ -133,7 +131,7 @@ impl Actor for RaftActor {
         Stopped(why): Stopped,
         _: &mut State,
     ) -> Result<(), ActorProcessingErr> {
-        Err(format!("Raft stopped: {why}").into()) // restarted by the supervisor, over a store opened anew
+        Err(format!("Raft stopped: {why}").into()) // the supervisor restarts it and the store is reopened
     }
 
     async fn post_stop(&self, _me: ActorRef<Stopped>, state: &mut State) -> Result<(), ActorProcessingErr> {
@@ -152,7 +150,6 @@ impl Drop for State {
     }
 }
 
-/// Opens the store of this server.
 async fn open(options: &NodeOptions) -> Result<OpenStore, ActorProcessingErr> {
     let identity = Identity {
         server: options.server.clone(),
@@ -170,7 +167,7 @@ async fn open(options: &NodeOptions) -> Result<OpenStore, ActorProcessingErr> {
         StorePlace::Folder(folder) => folder.clone(),
         StorePlace::Memory(disk) => return Ok(disk.open_store(options.store_exists)?),
     };
-    // Opening reads the whole log and may upgrade it: not on the runtime's threads.
+    // Opening reads the whole log and may upgrade it, so it must not block the runtime.
     let store = tokio::task::spawn_blocking(move || {
         let store = tasuki_storage::open(&folder, &how)?;
         store.bind_identity(&identity)?;
@@ -180,7 +177,7 @@ async fn open(options: &NodeOptions) -> Result<OpenStore, ActorProcessingErr> {
     Ok(store.into())
 }
 
-/// The founder's first command. Repeated until the registry has a lineage; refused when it has.
+/// Proposes the founder's first command until the registry has a cluster ID. A duplicate is refused.
 async fn initialise(context: Arc<Context>) {
     if !context.options.founder {
         return;
@@ -194,7 +191,7 @@ async fn initialise(context: Arc<Context>) {
             lineage: options.lineage.clone(),
             config,
             founder: options.server.clone(),
-            // Who holds its words back could not be followed by those that need that.
+            // Omitted at a held-back feature level, because older members could not read it.
             text: options.text.clone().filter(|_| options.speaks.level >= Level::ROLES),
         };
         let author = Author::Server(context.me().clone());

@@ -1,5 +1,5 @@
-//! Raft behind a handle that is not generic: the only place that instantiates openraft. Here it is
-//! started, asked whether it leads, and shown.
+//! A non-generic handle to Raft, and the only place that instantiates openraft: start-up, leadership checks
+//! and status.
 
 mod members;
 mod propose;
@@ -36,12 +36,12 @@ use super::{
 };
 use crate::said::RaftStatus;
 
-/// The times that Raft knows from its start only.
+/// Timeouts that Raft fixes at start-up.
 #[derive(Clone, Copy, Debug)]
 pub struct RaftTimes {
-    /// How long a vote is waited for.
+    /// Timeout of a vote.
     pub vote: Duration,
-    /// How long after its last call a leader is taken to be one.
+    /// How long a leader counts as alive after its last call.
     pub led: Duration,
 }
 
@@ -51,7 +51,7 @@ pub struct RaftNode {
     pub(super) raft: Raft,
     pub(super) id: RaftId,
     pub(super) door: Arc<Door>,
-    /// It stands for election when it is told to, and not by Raft's own timers.
+    /// Elections are triggered explicitly, not by Raft's own timers.
     pub(super) is_told: bool,
     times: Present,
     proposals: Arc<Mutex<Remembered>>,
@@ -59,10 +59,10 @@ pub struct RaftNode {
 }
 
 impl RaftNode {
-    /// Starts Raft over a store. With a tie-break, one of two starts on hold.
+    /// Starts Raft over a store. In a two-node cluster with a tie-break it starts on hold.
     ///
     /// # Errors
-    /// When the times contradict each other or the store cannot be read.
+    /// When the timeouts are inconsistent or the store cannot be read.
     pub async fn start(
         id: RaftId,
         times: RaftTimes,
@@ -83,12 +83,12 @@ impl RaftNode {
             replication_lag_threshold: 1000,
             enable_pre_vote: Some(true),
             enable_leader_restore: Some(false), // R2: a leader that restarts is elected again
-            enable_elect: false,                // until its own log was looked at: see `keep_gate`
+            enable_elect: false,                // until the log has been checked: see `keep_gate`
             ..Config::default()
         };
         let config = config.validate().map_err(|error| error.to_string())?;
-        // openraft gives a beat the time until its next one, which is less than the way to a voter in another
-        // town.
+        // openraft times a heartbeat out after one interval, which would be less than the round trip to a
+        // remote site.
         let beat = patience(&(outside.times)(), false);
         let interval = if outside.sends_rounds { beat * 2 } else { beat };
         let config = Config { heartbeat_interval: ms(interval), ..config };
@@ -108,7 +108,7 @@ impl RaftNode {
         Ok(node)
     }
 
-    /// Makes this server the only voter of a new registry; nothing when there is one already.
+    /// Bootstraps a new registry with this server as the only voter. Does nothing if one exists.
     ///
     /// # Errors
     /// When the store fails.
@@ -123,15 +123,15 @@ impl RaftNode {
         }
     }
 
-    /// Whether this server takes itself for the leader. A leader that is cut off still does.
+    /// Whether this server believes that it leads. A partitioned leader still does.
     #[must_use]
     pub fn seems_leader(&self) -> bool {
         self.raft.is_leader()
     }
 
-    /// One round to the voters (ReadIndex, R11): the term in which this server leads, once a quorum
-    /// has answered and an entry of this term is applied (R3). Of a term that is `known` to have one, only
-    /// the quorum is waited for: hundreds of entries on their way must not make a lease late.
+    /// Confirms leadership with one round to the voters (ReadIndex, R11). Returns the term once a quorum has
+    /// answered and an entry of that term is applied (R3). For the `known` term, which has such an entry,
+    /// only the quorum is awaited, so that a backlog of entries cannot delay a lease.
     ///
     /// # Errors
     /// When this server does not lead, or no quorum answers.
@@ -139,7 +139,7 @@ impl RaftNode {
         if planted::is(Planted::SelfMadeLeader) {
             return self.leading_term().await;
         }
-        // A round that was under way when the leadership ended fails, and one names the term that it is of.
+        // A round fails if leadership ends meanwhile, and a successful one carries its term.
         let round = self.raft.get_read_linearizer(self.read_index()).await;
         let round = round.map_err(|error| error.to_string())?;
         let term = Term(round.read_log_id().committed_leader_id().term);
@@ -149,13 +149,15 @@ impl RaftNode {
         Ok(term)
     }
 
-    /// Before an entry is written. Raft takes one only for [`RaftTimes::led`] after a quorum's last answer to it, and its
-    /// rounds are further apart than that between roll calls, or once `detect` was raised: then one more comes first. A
-    /// leader whose rounds are not answered sends none for this, so that others can be elected.
+    /// Refreshes the quorum's acknowledgement before a write, if needed. Raft accepts a write only within
+    /// [`RaftTimes::led`] of the last one, and its rounds are further apart than that while quorum checks
+    /// replace them or after `detect` was raised. A leader whose rounds go unanswered sends no extra one, so
+    /// that another can be elected.
     async fn be_answered(&self) {
         let led = Duration::from_millis(self.raft.config().election_timeout_max);
         let between_rounds = (self.times)().beat * (BEATS_A_ROUND + 1) + led / 4;
-        // The way to a far voter may be taken by another round, and this one's answer too old when it comes.
+        // Another round may occupy the connection to a distant voter, so this one's answer may arrive too
+        // old.
         for _ in 0..3 {
             let answered = self.raft.metrics().borrow_watched().last_quorum_acked;
             let is_due = answered.map(|at| at.into_inner().elapsed()).is_some_and(|ago| {
@@ -167,7 +169,7 @@ impl RaftNode {
         }
     }
 
-    /// A round that a quorum answers for as long as that may be of use.
+    /// A `ReadIndex` round that waits at most one lease for the quorum.
     fn read_index(&self) -> LinearizerOption {
         LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout((self.times)().lease)
     }
@@ -180,48 +182,47 @@ impl RaftNode {
             leads.then(|| vote.leader_id().term)
         });
         let term = term.await.map_err(|error| error.to_string())?;
-        term.map(Term).ok_or_else(|| "this server does not lead".into())
+        term.map(Term).ok_or_else(|| "this server is not the leader".into())
     }
 
-    /// The last entry in this server's log. Raft says so after each step that it takes: every entry that is
-    /// committed is in it.
+    /// The last index in this server's log. Raft publishes it after each step, so it covers every committed
+    /// entry.
     #[must_use]
     pub fn last_log_index(&self) -> u64 {
         self.raft.metrics().borrow_watched().last_log_index.unwrap_or(0)
     }
 
-    /// Whether this server, when it leads, may keep the others from electing somebody else. One that
-    /// hears too few of them keeps still: where only its own word gets through, they would wait for it
-    /// until their leases end.
+    /// Enables or disables the leader's heartbeats. A leader that hears too few voters goes quiet: over a
+    /// one-way link, its heartbeats would prevent an election until their leases expire.
     pub fn speak(&self, speak: bool) {
         self.raft.runtime_config().heartbeat(speak);
     }
 
-    /// R2a: how long ago a leader before the one of this term may have been answered here last. Nothing, unless this
-    /// server follows the one of this term: it might yet answer another.
+    /// R2a: the time since this server may last have acknowledged a leader of an earlier term. `None` unless
+    /// it is in `term`, because it might still acknowledge another leader.
     pub async fn answered_before(&self, term: Term) -> Option<Duration> {
         let present = self.raft.with_raft_state(|state| state.vote_ref().leader_id().term).await;
         (present == Ok(term.0)).then(|| self.door.answered_before(term))
     }
 
-    /// This server has led in this term, and a round was sent then: it has answered itself.
+    /// Records that this server sent a round as the leader of `term`, which counts as acknowledging itself.
     pub fn has_led(&self, term: Term, sent: Timestamp) {
         self.door.has_led(term, sent);
     }
 
-    /// Whether a leader was heard lately.
+    /// Whether a leader was heard recently.
     #[must_use]
     pub fn is_led(&self) -> bool {
         self.door.is_led()
     }
 
-    /// When this server is to stand for election; never, while it only listens.
+    /// When this server should stand for election; `None` while on hold.
     #[must_use]
     pub fn turn(&self, electorate: &Electorate) -> Option<Timestamp> {
         self.door.turn(electorate).filter(|_| !self.on_hold())
     }
 
-    /// Stands for election. A quorum is asked first whether it would vote, unless there is nobody to ask.
+    /// Starts an election, with a pre-vote unless this is the only voter.
     pub async fn stand(&self, alone: bool) {
         self.door.stands();
         if let Err(error) = self.raft.trigger().elect(!alone).await {
@@ -229,7 +230,6 @@ impl RaftNode {
         }
     }
 
-    /// Raft as seen here.
     #[must_use]
     pub fn status(&self) -> RaftStatus {
         let metrics = self.raft.metrics().borrow_watched().clone();
@@ -250,15 +250,13 @@ impl RaftNode {
         }
     }
 
-    /// Waits for a change of what [`RaftNode::status`] tells; the reason when Raft has stopped.
-    ///
-    /// # Errors
-    /// When Raft has stopped: a store error is final for it (see the store's notes).
+    /// Calls `changed` whenever [`RaftNode::status`] changes. Returns the reason when Raft stops, as it does
+    /// on any store error.
     pub async fn follow(&self, mut changed: impl FnMut(RaftStatus)) -> String {
         let mut metrics = self.raft.metrics();
         let mut told = None;
         loop {
-            // Each answer to each round is a change of Raft's figures, and none of these.
+            // Raft's metrics change with every reply, but these fields do not.
             let now = {
                 let all = metrics.borrow_watched();
                 let log = (all.last_log_index, all.last_applied, *all.membership_config.log_id());
@@ -276,7 +274,6 @@ impl RaftNode {
         }
     }
 
-    /// Stops Raft.
     pub async fn shutdown(&self) {
         if let Err(error) = self.raft.shutdown().await {
             tracing::warn!(%error, "Raft did not stop cleanly");

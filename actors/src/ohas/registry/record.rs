@@ -1,4 +1,4 @@
-//! Performs what a leader does to the tie-break record (R15, R17).
+//! The leader's reads and writes of the tie-break record (R15, R17).
 
 use std::sync::Arc;
 
@@ -15,20 +15,18 @@ use crate::{
     propose::propose,
 };
 
-/// What a leader knows of the record.
+/// A leader's read of the record.
 #[derive(Clone, Debug)]
 pub struct Reading {
-    /// Where it is, in words.
+    /// The record's location, as text.
     pub place: String,
-    /// What is there.
     pub found: Found,
-    /// The claims of this server before the reading: after another one it counts for nothing.
+    /// This server's claim count before the read. A later claim invalidates the read.
     pub claims: u64,
     /// The term in which this server led when it read.
     pub term: Term,
 }
 
-/// Reads the record.
 pub async fn read(context: &Context, (name, place): (String, RegisterPlace), term: Term) -> Reading {
     let claims = *context.tie_break.turn.lock().await;
     let found = match register::read(context, &place).await {
@@ -38,10 +36,10 @@ pub async fn read(context: &Context, (name, place): (String, RegisterPlace), ter
     Reading { place: name, found, claims, term }
 }
 
-/// Commits what the record is, or shall be.
+/// Commits the record's current or intended value to the registry.
 ///
 /// # Errors
-/// When that is not certain.
+/// When the commit is not confirmed.
 pub async fn note(context: &Arc<Context>, record: &Record, made: bool, place: &str) -> Result<(), String> {
     let author = Author::Leader(context.me().clone());
     let command = Command::NoteTieBreak { record: record.clone(), made, place: place.to_owned() };
@@ -49,11 +47,11 @@ pub async fn note(context: &Arc<Context>, record: &Record, made: bool, place: &s
     noted.map(|_| ()).map_err(|error| error.to_string())
 }
 
-/// Puts `to` in the place of what was read: commits the note first, and makes sure that this server
-/// still leads in the term of the reading, so that whoever led after the reading has seen the note.
+/// Replaces the record that was read with `to`. First commits the intent and confirms leadership in the term
+/// of the read, so that any later leader has seen the intent.
 ///
 /// # Errors
-/// Why it was not written, or may not have been: it is read again.
+/// When the record was not written, or may not have been. It must then be read again.
 pub async fn write(
     context: &Arc<Context>,
     raft: &RaftNode,
@@ -69,11 +67,15 @@ pub async fn write(
     }
     let turn = context.tie_break.turn.lock().await;
     if *turn != reading.claims || raft.voters().map(|last| last.number) != number {
-        return Err("this server has claimed meanwhile".into());
+        return Err("this server has claimed the tie-break meanwhile".into());
     }
     match register::swap(context, place, from.as_ref(), to).await {
         Ok(Swap::Done) => {
-            context.tell("tie-break-record", "cluster", format!("the record at {} says {to}", reading.place));
+            context.tell(
+                "tie-break-record",
+                "cluster",
+                format!("the record at {} is now {to}", reading.place),
+            );
             Ok(())
         }
         Ok(Swap::Other(_)) => Err("the record was changed by another server".into()),

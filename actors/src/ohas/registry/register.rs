@@ -1,4 +1,4 @@
-//! Where the tie-break record is, by the configuration, and how it is read and swapped.
+//! Locates the configured store of the tie-break record, and reads or swaps the record with a timeout.
 
 use std::{path::PathBuf, time::Duration};
 
@@ -9,7 +9,6 @@ use crate::{
     ports::{PeerAddress, RegisterError, RegisterPlace, Swap},
 };
 
-/// The tie-break as configured.
 #[must_use]
 pub fn configured(context: &Context, state: &State) -> TieBreak {
     match &state.settings {
@@ -18,7 +17,7 @@ pub fn configured(context: &Context, state: &State) -> TieBreak {
     }
 }
 
-/// The register, and its place in words; `None` where there is none.
+/// The store's description and location; `None` if the tie-break has no record.
 #[must_use]
 pub fn place(context: &Context, state: &State) -> Option<(String, RegisterPlace)> {
     match configured(context, state) {
@@ -46,22 +45,22 @@ fn patience(context: &Context) -> Duration {
 }
 
 fn too_late() -> RegisterError {
-    RegisterError::Unreachable("it does not answer in time".into())
+    RegisterError::Unreachable("it did not respond in time".into())
 }
 
 /// Reads the record.
 ///
 /// # Errors
-/// When nothing is known of it.
+/// When the store gives no usable answer in time.
 pub async fn read(context: &Context, place: &RegisterPlace) -> Result<Option<Record>, RegisterError> {
     let read = context.ports.tie_break.read(place);
     tokio::time::timeout(patience(context), read).await.unwrap_or_else(|_| Err(too_late()))
 }
 
-/// Puts `to` in the place of `from`; whether it is there now. An unclear swap is read back (R16).
+/// Compare-and-swap from `from` to `to`. If the outcome is unknown, the record is read back (R16).
 ///
 /// # Errors
-/// When nothing is known of it even then.
+/// When that read fails too.
 pub async fn swap(
     context: &Context,
     place: &RegisterPlace,
@@ -72,7 +71,7 @@ pub async fn swap(
     match tokio::time::timeout(patience(context), swap).await.unwrap_or_else(|_| Err(too_late())) {
         Ok(outcome) => Ok(outcome),
         Err(unclear) => {
-            tracing::info!(%unclear, "the tie-break record is read back");
+            tracing::info!(%unclear, "outcome unknown; reading the tie-break record back");
             let found = read(context, place).await?;
             Ok(if found.as_ref() == Some(to) { Swap::Done } else { Swap::Other(found) })
         }

@@ -1,4 +1,4 @@
-//! Answers the calls of other servers' Raft.
+//! Serves Raft RPCs from other servers.
 
 use std::{fmt::Display, future::Future, sync::Once, time::Duration};
 
@@ -25,14 +25,14 @@ fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, PeerError> {
     serde_json::from_slice(body).map_err(|error| PeerError::Refused(error.to_string()))
 }
 
-/// That entries cannot be read is said once: the leader sends them again and again.
+/// Unreadable entries are logged only once, because the leader keeps resending them.
 static SAID: Once = Once::new();
 
-/// Entries that cannot be read are of a newer version: this program was too old to be started again.
+/// Unreadable entries come from a newer version: this binary is too old to rejoin.
 fn read_entries<T: DeserializeOwned>(body: &[u8]) -> Result<T, PeerError> {
     read(body).inspect_err(|error| {
         SAID.call_once(
-            || tracing::error!(%error, "TSK-1841: the leader sends entries that this program cannot read"),
+            || tracing::error!(%error, "TSK-1841: the leader sends entries that this version cannot read"),
         );
     })
 }
@@ -94,22 +94,21 @@ impl RaftNode {
         }
     }
 
-    /// What Raft answers when it gives no vote: somebody leads. Raft itself knows the time for that from its start
-    /// only.
+    /// Denies a vote because a leader was heard recently. Raft's own timeout for that is fixed at start-up.
     async fn no_vote(&self) -> Result<VoteResponse<Registry>, String> {
         let own = self.raft.with_raft_state(|state| (*state.vote_ref(), state.log_ids.last().copied())).await;
         let (vote, last) = own.map_err(|error| error.to_string())?;
         Ok(VoteResponse::new(vote, last, false))
     }
 
-    /// Answers a leader's sign of life that came as a datagram.
+    /// Serves a Raft heartbeat that arrived as a datagram.
     ///
     /// # Errors
-    /// As [`Self::serve_peer`], and when there are entries in it: those only come by calls.
+    /// As [`Self::serve_peer`], and when it carries entries, which only RPCs may.
     pub async fn serve_sign(&self, body: &[u8]) -> Result<Bytes, PeerError> {
         let (from, body): (Standing, AppendEntriesRequest<Registry>) = self.mine(read(body)?)?;
         if !body.entries.is_empty() {
-            return Err(PeerError::Refused("entries do not come in datagrams".to_owned()));
+            return Err(PeerError::Refused("a datagram must not carry entries".to_owned()));
         }
         self.serve_append(from, body).await
     }
@@ -119,7 +118,7 @@ impl RaftNode {
         from: Standing,
         body: AppendEntriesRequest<Registry>,
     ) -> Result<Bytes, PeerError> {
-        self.door.is_called(&body.vote); // before anything can come of it (R2a)
+        self.door.is_called(&body.vote); // before the call has any effect (R2a)
         let answer = async {
             let caller = body.vote;
             let answer = self.raft.append_entries(body).await;
@@ -133,16 +132,16 @@ impl RaftNode {
         self.admit(Call::Append, from, answer).await
     }
 
-    /// R23: a call that is meant for the store that was here before is not answered in its name.
+    /// R23: rejects a call addressed to an earlier store of this server.
     fn mine<T>(&self, envelope: Envelope<T>) -> Result<(Standing, T), PeerError> {
         let me = self.door.standing().me;
         if envelope.to == me {
             return Ok((envelope.from, envelope.body));
         }
-        Err(PeerError::Refused(format!("this store is {me}, the call is for {}", envelope.to)))
+        Err(PeerError::Refused(format!("the call is for Raft id {}, but this is {me}", envelope.to)))
     }
 
-    /// Lets a call through the gate.
+    /// Runs `answer` if the gate admits the call.
     async fn admit<T: Serialize, E: Display>(
         &self,
         call: Call,
@@ -157,24 +156,24 @@ impl RaftNode {
         write(&Answer::Ok(answer))
     }
 
-    /// What this server says of its own log.
+    /// This server's membership numbers, as sent to peers.
     #[must_use]
     pub fn standing(&self) -> Standing {
         self.door.standing()
     }
 
-    /// Another server has said what its log has.
+    /// Records a peer's membership numbers.
     pub fn heard(&self, other: Standing) {
         self.door.heard(other);
     }
 
-    /// The number of the membership that whoever led had when entries were exchanged with a server last.
+    /// The leader's membership number at the last exchange of entries with a peer.
     #[must_use]
     pub fn exchanged_under(&self, with: RaftId) -> Option<u64> {
         self.door.exchanged_under(with)
     }
 
-    /// How often entries were exchanged with a server since the start.
+    /// The number of exchanges with a peer since start-up.
     #[must_use]
     pub fn exchanges(&self, with: RaftId) -> u64 {
         self.door.exchanges(with)

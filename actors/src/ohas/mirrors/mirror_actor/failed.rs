@@ -1,4 +1,4 @@
-//! A disk that has failed: remembered, until an operator says that it is in order again.
+//! Records a disk failure until an operator declares the disk repaired.
 
 use tasuki_core::{mirror::DiskState, registry::State as Registry};
 
@@ -8,8 +8,8 @@ use super::{
 };
 
 impl State {
-    /// A disk that failed is remembered once nobody counts on its copy any more: the last good one is
-    /// tried again by the next node.
+    /// Records the failure only once the registry no longer counts this replica as good, so that the next
+    /// node retries the last good replica.
     pub(super) fn remember_failure(&mut self) {
         if self.remembers || self.machine.is_none() {
             return;
@@ -25,8 +25,7 @@ impl State {
         }
     }
 
-    /// The copy on a disk that had failed is opened anew, as one of nothing; whoever asked for that is
-    /// answered then.
+    /// Reopens the replica on a repaired disk with its content distrusted, then answers the waiting callers.
     pub(super) fn mend(&mut self) {
         let failed = self.desk.path().is_some_and(|path| path.view().disk == DiskState::Failed);
         let open = {
@@ -39,7 +38,7 @@ impl State {
                 return;
             }
             if inner.open.is_none() {
-                return; // it is being opened: who asked is answered after that
+                return; // it is being opened: waiters are answered afterwards
             }
             if !failed {
                 inner.answer_mending(|| Ok(()));

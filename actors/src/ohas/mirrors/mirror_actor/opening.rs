@@ -1,4 +1,4 @@
-//! Opening the copy here, and opening it anew where its settings or places have changed.
+//! Opens the local replica, and reopens it when its settings or addresses change.
 
 use std::{sync::Arc, time::Duration};
 
@@ -25,13 +25,13 @@ use crate::{
     propose::read,
 };
 
-/// After a copy could not be opened.
+/// Delay before a failed open is retried.
 const OPEN_AGAIN: Duration = Duration::from_secs(2);
-/// Who waits for an opening is told after so many that failed.
+/// Callers waiting for a repair get an error after this many failures.
 const TRIES: u32 = 3;
 
 impl State {
-    /// What an earlier life of this actor opened stays open.
+    /// Adopts the data path that an earlier instance of this actor opened, if there is one.
     pub(super) fn adopt_or_open(&mut self) {
         let open = self.desk.inner().open.clone();
         match open {
@@ -49,8 +49,8 @@ impl State {
         }
     }
 
-    /// Opens the copy, beside the actor. Whether it may be a new one is what the registry says now, not
-    /// what was applied here last (R23, R25).
+    /// Opens the replica in the background. A linearizable read, not the local registry, decides whether it
+    /// may be a new one (R23, R25).
     pub(super) fn open(&mut self) {
         let Some(config) = &self.config else { return };
         if let Some(before) = self.opening.take() {
@@ -113,7 +113,7 @@ impl State {
             }
             Err(error) => {
                 let why = error.to_string();
-                // What was open before may need a moment to let go of its areas.
+                // The previous data path may need a moment to release its areas.
                 self.tries += 1;
                 if self.tries >= TRIES {
                     let volume = &self.volume;
@@ -122,7 +122,7 @@ impl State {
                     });
                 }
                 if self.desk.refuse(&why) {
-                    self.tell("mirror-not-open", format!("TSK-1808: the copy here is not open: {why}"));
+                    self.tell("mirror-not-open", format!("TSK-1808: the local replica is not open: {why}"));
                 }
                 let me = self.me.clone();
                 self.opening = Some(tokio::spawn(async move {
@@ -134,7 +134,7 @@ impl State {
         self.reconcile();
     }
 
-    /// The copy is open: a machine for it, and ears for its data path.
+    /// Creates the state machine for the open replica and subscribes to its data path.
     pub(super) fn begin(&mut self, events: Events) {
         let (Some(path), Some(config)) = (self.desk.path(), &self.config) else { return };
         self.machine = Some(Mirror::new(config.rules.clone(), Some(path.copy())));
@@ -158,8 +158,8 @@ impl State {
         self.registry();
     }
 
-    /// Other settings: the machine goes by them from now on. Other areas are opened when nobody has
-    /// the volume open.
+    /// Applies new settings to the state machine at once. Changed areas are opened once this server is not
+    /// the primary.
     pub(super) fn configure(&mut self, config: Configured) {
         if let Some(machine) = &mut self.machine {
             machine.rules = config.rules.clone();
@@ -168,8 +168,7 @@ impl State {
         self.open_anew();
     }
 
-    /// Where the copy was opened with other settings than there are now, and nobody has the volume open
-    /// here, it is opened anew.
+    /// Reopens the replica if its settings have changed and this server is not the primary.
     pub(super) fn open_anew(&mut self) {
         let Some(config) = self.config.clone().filter(|_| self.phase == Phase::Closed) else { return };
         let open = {
@@ -198,8 +197,8 @@ impl State {
         }));
     }
 
-    /// A peer that is called is called where it is now; the own copy is opened anew where nobody has the
-    /// volume open here.
+    /// Reconnects to peers whose address has changed. The local replica is reopened unless this server is the
+    /// primary.
     pub(super) fn follow_addresses(&mut self) {
         let (Some(path), Some(disk)) = (self.desk.path(), self.config.as_ref().map(|it| it.disk.clone()))
         else {
@@ -209,7 +208,7 @@ impl State {
         for (peer, (at, epoch)) in &mut self.called {
             let now = places_of(&config, &disk, peer);
             if now != *at {
-                tracing::info!(volume = %self.volume, %peer, at = ?now, "the peer has another address");
+                tracing::info!(volume = %self.volume, %peer, at = ?now, "the peer's address has changed");
                 path.connect(peer, &now, *epoch);
                 *at = now;
             }

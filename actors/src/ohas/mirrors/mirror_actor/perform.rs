@@ -1,4 +1,4 @@
-//! The only place with effects: what the machine has decided is done.
+//! Performs the actions of the mirror's state machine.
 
 use std::time::Duration;
 
@@ -15,7 +15,6 @@ use super::{
 use crate::{propose::propose, said::RegistryError};
 
 impl State {
-    /// The only place with effects.
     pub(super) fn perform(&mut self, action: Action) {
         tracing::debug!(volume = %self.volume, ?action, "mirror");
         match action {
@@ -51,7 +50,8 @@ impl State {
                 if let Some(path) = self.desk.path() {
                     path.fail_io();
                 }
-                // Whoever uses it is told; nobody else would close it after an ownership that is over.
+                // Notify the users and demote: nothing else would close the volume once the ownership is
+                // over.
                 let mut inner = self.desk.inner();
                 inner.wanted = None;
                 inner.end_use("the volume may no longer be used here");
@@ -68,7 +68,7 @@ impl State {
         }
     }
 
-    /// What is wanted has changed while an event was being handled.
+    /// Schedules reconciliation after the desired state changed while an event was handled.
     pub(super) fn me_again(&self) {
         let _gone = self.me.cast(MirrorMsg::Wanted);
     }
@@ -115,7 +115,7 @@ impl State {
                     Outcome::Refused
                 }
                 Err(error) => {
-                    tracing::warn!(%volume, %command, %error, "not known to be done");
+                    tracing::warn!(%volume, %command, %error, "outcome unknown");
                     Outcome::Unclear
                 }
             };
@@ -126,8 +126,8 @@ impl State {
     pub(super) fn wake(&mut self, wake: Wake) {
         let timing = self.context.timing();
         let after = match wake {
-            // Only those are waited for whom the registry has as up: who does not answer in the time in
-            // which a lost server is noticed is put out.
+            // Only peers that are up in the registry are awaited. One that does not answer within the failure
+            // detection timeout is excluded.
             Wake::Meet => timing.detect.max(Duration::from_millis(500)),
             Wake::Again => timing.beat.max(Duration::from_millis(20)),
             Wake::Patience => timing.beat,

@@ -1,4 +1,4 @@
-//! What the data path says.
+//! Handles the data path's events.
 
 use tasuki_core::{
     ids::ServerName,
@@ -21,7 +21,7 @@ impl State {
             VolumeEvent::PeerDiskFailed { peer, why } => self.on(Event::PeerDiskFailed { peer, why }),
             VolumeEvent::Primary { server, epoch } => match server {
                 Some(server) => {
-                    tracing::info!(volume = %self.volume, %server, %epoch, "a primary was let in")
+                    tracing::info!(volume = %self.volume, %server, %epoch, "accepted a primary")
                 }
                 None => {
                     tracing::info!(volume = %self.volume, %epoch, "the primary is gone");
@@ -30,12 +30,12 @@ impl State {
             },
             VolumeEvent::Verified(report) => {
                 let text = match (&report.problem, report.different.len()) {
-                    (Some(why), _) => format!("the check of the copies ended early: {why}"),
-                    (None, 0) => format!("the copies are equal: {} bytes compared", report.compared),
-                    (None, spans) => format!("TSK-1809: the copies differ in {spans} places"),
+                    (Some(why), _) => format!("verification ended early: {why}"),
+                    (None, 0) => format!("the replicas are identical: {} bytes compared", report.compared),
+                    (None, spans) => format!("TSK-1809: the replicas differ in {spans} ranges"),
                 };
                 self.tell("mirror-verified", text);
-                // A copy that is known to differ is no good one: it is out until what differs is copied.
+                // A replica known to differ is not good: it is excluded until the differences are resynced.
                 let mend = report.peer.clone().filter(|_| report.repaired && !report.different.is_empty());
                 self.desk.inner().verified = Some(report);
                 if let Some(peer) = mend {
@@ -43,30 +43,30 @@ impl State {
                 }
             }
             VolumeEvent::Saved(Ok(path)) => {
-                let text = format!("what only the copy here has was saved as {}", path.display());
+                let text = format!("the local replica's divergent data was saved as {}", path.display());
                 self.tell("mirror-saved", text);
             }
             VolumeEvent::Saved(Err(why)) => {
                 let text = format!(
-                    "TSK-1860: what only the copy here has cannot be saved, and so is not overwritten: {why}"
+                    "TSK-1860: cannot save the local replica's divergent data, so it is not overwritten: {why}"
                 );
                 self.tell("mirror-not-saved", text);
             }
             VolumeEvent::DeviceLost(why) => {
-                self.tell("mirror-device-lost", format!("the device went away: {why}"));
+                self.tell("mirror-device-lost", format!("the device was lost: {why}"));
                 self.desk.inner().end_use(&why);
             }
             VolumeEvent::Ended { why } => self.ended(&why),
         }
     }
 
-    /// The data path has ended by a fault of its own: whoever uses the volume is told, and the copy is
-    /// opened again, as after the end of a process.
+    /// The data path has crashed: notifies the volume's users and reopens the replica, as after a process
+    /// restart.
     pub(super) fn ended(&mut self, why: &str) {
         if self.machine.is_none() {
             return; // it is being opened again
         }
-        self.tell("mirror-ended", format!("TSK-1870: the data path has ended, and is opened again: {why}"));
+        self.tell("mirror-ended", format!("TSK-1870: the data path has failed and is being reopened: {why}"));
         let tasks = self.listening.take().into_iter().chain(self.watching.take());
         tasks.chain(std::mem::take(&mut self.wakes).into_values()).for_each(|task| task.abort());
         self.called.clear();
@@ -74,7 +74,7 @@ impl State {
         let open = {
             let mut inner = self.desk.inner();
             inner.wanted = None;
-            inner.end_use("the volume's data path has ended");
+            inner.end_use("the volume's data path has failed");
             inner.answer_promoting(|| Err(VolumeError::Ended.into()));
             inner.open.take()
         };
@@ -83,22 +83,22 @@ impl State {
         self.reconcile();
     }
 
-    /// The settings say to wait for a peer that does not answer: not without a word.
+    /// Reports that `peer_timeout` makes writes wait for an unresponsive peer.
     pub(super) fn awaited(&mut self, peer: &ServerName, over: bool) {
         let waits = format!(
-            "TSK-1862: writes wait for the copy on {peer}, which does not answer: `peer_timeout` says to wait"
+            "TSK-1862: writes are blocked, as `peer_timeout` requires: the replica on {peer} is not responding"
         );
         self.desk.inner().problem = (!over).then(|| waits.clone());
-        let text = if over { format!("writes no longer wait for the copy on {peer}") } else { waits };
+        let text = if over { format!("writes no longer wait for the replica on {peer}") } else { waits };
         self.tell("mirror-waits", text);
     }
 
     pub(super) fn answers(&mut self, answers: bool) {
-        let silent = "TSK-1871: the data path does not answer";
+        let silent = "TSK-1871: the data path is not responding";
         let mut inner = self.desk.inner();
         inner.problem = (!answers).then(|| silent.to_owned());
         drop(inner);
-        let text = if answers { "the data path answers again" } else { silent };
+        let text = if answers { "the data path is responding again" } else { silent };
         self.tell("mirror-silent", text.to_owned());
     }
 }

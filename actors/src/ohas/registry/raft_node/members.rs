@@ -1,4 +1,4 @@
-//! Who is a member of Raft, who votes, and who leads next.
+//! Raft membership changes and leadership transfer.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ use super::{
 use crate::ports::PeerAddress;
 
 impl RaftNode {
-    /// Where a member is reached, by its id.
+    /// A member's address.
     #[must_use]
     pub fn member(&self, id: RaftId) -> Option<PeerAddress> {
         let metrics = self.raft.metrics().borrow_watched().clone();
@@ -39,10 +39,10 @@ impl RaftNode {
         Some(metrics.last_log_index?.saturating_sub(matched))
     }
 
-    /// Takes a member in that only listens. The number of the membership stays.
+    /// Adds a learner without changing the membership number.
     ///
     /// # Errors
-    /// When this server does not lead, or another change is under way.
+    /// When this server does not lead, or another change is in progress.
     pub async fn add_learner(&self, id: RaftId, member: Member) -> Result<(), String> {
         let generation = self.door.voters().map_or(0, |voters| voters.number);
         let member = Member { generation, ..member };
@@ -50,12 +50,12 @@ impl RaftNode {
         self.raft.add_learner(id.0, member, false).await.map(|_| ()).map_err(|error| error.to_string())
     }
 
-    /// Makes exactly these members voters; others become learners. The new membership has this
-    /// number, in the same entry. The same voters again get only the number.
+    /// Makes exactly these members voters and the rest learners, and sets the membership number in the same
+    /// entry. With unchanged voters, only the number changes.
     ///
     /// # Errors
-    /// When this server does not lead, another change is under way, or the voters have changed since
-    /// their membership had the number `since`.
+    /// When this server does not lead, another change is in progress, or the membership number is no longer
+    /// `since`.
     pub async fn set_voters(&self, voters: BTreeSet<RaftId>, number: u64, since: u64) -> Result<(), String> {
         let last = self.raft.with_raft_state(|state| state.membership_state.effective().clone()).await;
         let last = last.map_err(|error| error.to_string())?;
@@ -89,7 +89,8 @@ impl RaftNode {
     /// # Errors
     /// When Raft has stopped.
     pub async fn transfer_leadership(&self, to: RaftId) -> Result<(), String> {
-        // Raft makes no round from now on, so that somebody is elected in any case; nor may roll calls count.
+        // Raft sends no more rounds, so an election follows in any case. Quorum checks must stop counting
+        // too.
         self.door.hears_of(Term(self.raft.metrics().borrow_watched().current_term + 1));
         self.raft.trigger().transfer_leader(to.0).await.map_err(|error| error.to_string())
     }

@@ -1,4 +1,4 @@
-//! What only a leader can do: commit a proposal, and say up to where to read.
+//! The leader's side of proposals and `ReadIndex` requests.
 
 use std::{collections::HashMap, sync::PoisonError, time::Duration};
 
@@ -17,45 +17,42 @@ use tokio::sync::watch;
 
 use super::RaftNode;
 
-/// A proposal or a question, sent to whoever leads.
+/// A request to the leader.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum ToLeader {
-    /// Commit this.
     Propose {
-        /// Names this proposal: a transport that is not sure sends it again (R21), and the leader
-        /// does it once.
+        /// Deduplicates the proposal: the transport resends it when in doubt (R21).
         id: u128,
-        /// What.
         proposal: Box<Proposal>,
     },
-    /// Up to where must I have applied to read what is committed now?
+    /// Asks for the index that a linearizable read must wait for.
     ReadIndex,
 }
 
-/// What the leader answers.
+/// The leader's reply.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum FromLeader {
     /// The command was applied (or refused by the registry).
     Reply(Box<Reply>),
     /// Read at or after this entry.
     Index(u64),
-    /// Somebody else leads, or nobody.
+    /// This server does not lead; carries the leader, if known.
     NotLeader(Option<RaftId>),
-    /// It was not done, and will not be.
+    /// Definitely not committed.
     Failed(String),
-    /// It is not known whether it will be done.
+    /// The outcome is unknown.
     Unclear(String),
-    /// Another leader took it out of this one's log: it may be committed through that one all the same.
+    /// A new leader truncated the entry from this log, but may still commit it.
     Discarded(Option<RaftId>),
 }
 
-/// How long a proposal may take before its outcome is called unclear.
+/// Proposal timeout, after which the outcome is unknown.
 pub const LIMIT: Duration = Duration::from_secs(5);
-/// What each group of a configuration adds to that: every server reads, writes and applies all of them.
+/// Extra time per group of a configuration, because every server reads, writes and applies them all.
 const FOR_A_GROUP: Duration = Duration::from_millis(10);
 
 impl ToLeader {
-    /// How long its answer may take.
+    /// The timeout for this request.
     #[must_use]
     pub fn patience(&self) -> Duration {
         match self {
@@ -65,7 +62,7 @@ impl ToLeader {
     }
 }
 
-/// What makes a command large.
+/// The configuration in a command, the only thing that makes one large.
 fn config_of(command: &Command) -> Option<&ClusterConfig> {
     match command {
         Command::Initialise { config, .. }
@@ -86,13 +83,13 @@ fn patience(command: &Command) -> Duration {
 /// The answer to a proposal, once there is one.
 type Answer = watch::Receiver<Option<FromLeader>>;
 
-/// The proposals of the last while, by their names.
+/// Recent proposals by id.
 pub(super) type Remembered = HashMap<u128, Answer>;
 
-/// How long a proposal is remembered: longer than any transport repeats it.
+/// How long a proposal id is remembered: longer than any transport retries.
 const REMEMBERED: Duration = Duration::from_secs(30);
 
-/// What has become of an entry that this server's Raft gives no answer for.
+/// Classifies a write that Raft did not complete.
 fn not_written(error: &ClientWriteError<Registry>) -> FromLeader {
     match error {
         ClientWriteError::LogEntryDiscarded(to) => FromLeader::Discarded(to.leader_id.map(RaftId)),
@@ -101,7 +98,7 @@ fn not_written(error: &ClientWriteError<Registry>) -> FromLeader {
 }
 
 impl RaftNode {
-    /// Does what only a leader can.
+    /// Serves a request that needs the leader.
     pub async fn serve(&self, request: ToLeader, limit: Duration) -> FromLeader {
         let limit = limit.max(request.patience());
         match request {
@@ -113,7 +110,7 @@ impl RaftNode {
                     Ok(Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(to)))) => {
                         FromLeader::NotLeader(to.leader_id.map(RaftId))
                     }
-                    // Its own text is a picture of Raft's members.
+                    // openraft's own text is a dump of the membership.
                     Ok(Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_)))) => {
                         FromLeader::Failed("too few of the voters answered".into())
                     }
@@ -124,8 +121,8 @@ impl RaftNode {
         }
     }
 
-    /// A repeated proposal waits for the answer to the first. The work goes on when its caller has
-    /// gone: it may be in the log already.
+    /// A duplicate waits for the result of the first proposal. That one continues if its caller goes away,
+    /// because it may be in the log already.
     async fn propose_once(&self, id: u128, proposal: Proposal, limit: Duration) -> FromLeader {
         let mut answer = {
             let mut proposals = self.proposals.lock().unwrap_or_else(PoisonError::into_inner);
@@ -137,14 +134,14 @@ impl RaftNode {
                     let raft = self.clone();
                     tokio::spawn(async move {
                         let result = raft.propose(proposal, limit).await;
-                        // What was certainly not done may be asked again: by then this server may lead.
-                        // So may what was taken out of this log: the registry does it once.
+                        // A definite failure may be retried, since this server may lead by then. So may a
+                        // truncated entry, since the registry deduplicates it.
                         let repeatable = matches!(
                             result,
                             FromLeader::NotLeader(_) | FromLeader::Failed(_) | FromLeader::Discarded(_)
                         );
                         let proposals = raft.proposals.clone();
-                        drop(raft); // what is only remembered must not keep the store open
+                        drop(raft); // a cached result must not keep the store open
                         tell.send_replace(Some(result));
                         if !repeatable {
                             tokio::time::sleep(REMEMBERED).await;
@@ -169,7 +166,7 @@ impl RaftNode {
         for part in parts {
             match self.write(part, limit).await {
                 FromLeader::Reply(reply) if matches!(*reply, Reply::Applied { .. }) => {}
-                // Without its last part nothing is done, whatever became of this one.
+                // Nothing takes effect without the last part, whatever became of this one.
                 FromLeader::Unclear(why) => return FromLeader::Failed(why),
                 FromLeader::Discarded(to) => return FromLeader::NotLeader(to),
                 other => return other,
@@ -178,7 +175,7 @@ impl RaftNode {
         self.write(last, limit).await
     }
 
-    /// A command that is too large for one entry of the log.
+    /// Splits a command that is too large for one log entry.
     fn in_parts(&self, proposal: &Proposal) -> Option<(Vec<Proposal>, Proposal)> {
         config_of(&proposal.command)?;
         if self.registry.borrow().level() < Level::ACCESS {
@@ -202,8 +199,8 @@ impl RaftNode {
         }
     }
 
-    /// What some member could not read never gets into the log. The level only rises: if it is high
-    /// enough in the registry as applied here, then the entry that raised it is committed.
+    /// Refuses a command above the cluster's feature level, which some member could not read. The level only
+    /// rises, so checking the locally applied one is safe.
     fn not_yet(&self, proposal: &Proposal) -> Option<FromLeader> {
         let needs = level::needs(&proposal.command, proposal.reason.as_ref());
         let state = self.registry.borrow().clone();
@@ -211,8 +208,8 @@ impl RaftNode {
         (needs > state.level()).then(refused)
     }
 
-    /// Commits what a leader has decided: here only, and only in the term in which it was decided. A
-    /// deposed leader's judgement must not reach the next one, which grants leases of its own (R3, R4).
+    /// Commits a leader's decision only locally and only in the term in which it was made. A deposed leader's
+    /// verdict must not reach its successor, which grants its own leases (R3, R4).
     pub async fn propose_in_term(&self, term: Term, proposal: Proposal, limit: Duration) -> FromLeader {
         if let Some(refused) = self.not_yet(&proposal) {
             return refused;
@@ -227,7 +224,7 @@ impl RaftNode {
         match tokio::time::timeout(limit, written).await {
             Ok(Ok(Ok(written))) => FromLeader::Reply(Box::new(written.data)),
             Ok(Ok(Err(error))) => match not_written(&error) {
-                // The next leader must not be asked for what this one decided.
+                // The decision must not be forwarded to the next leader.
                 FromLeader::Discarded(_) => FromLeader::Unclear(error.to_string()),
                 other => other,
             },

@@ -1,4 +1,4 @@
-//! What a [roll call](tasuki_core::membership::lease::roll) needs to know of Raft. Nothing here waits for it.
+//! Non-blocking Raft queries for the [quorum check](tasuki_core::membership::lease::roll).
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,8 @@ use tasuki_core::{
 use super::RaftNode;
 
 impl RaftNode {
-    /// The last entry of this server's log and the other voters, if all of the log is applied and the voters do not change.
+    /// The last log index and the other voters, if the whole log is applied and no membership change is in
+    /// progress.
     #[must_use]
     pub fn stands_still(&self) -> Option<(u64, BTreeMap<RaftId, ServerName>)> {
         let metrics = self.raft.metrics();
@@ -29,7 +30,7 @@ impl RaftNode {
         Some((log, others.collect::<Option<_>>()?)).filter(|_| voters.contains(&self.id.0))
     }
 
-    /// Whether this server answers another one's roll call: as which store, then.
+    /// The Raft id with which to acknowledge a peer's quorum check, or `None` to ignore it.
     #[must_use]
     pub fn answers(&self, call: Call, from: Standing) -> Option<RaftId> {
         let admitted = self.is_told && self.door.admit(gate::Call::Append, from).is_ok();
@@ -37,7 +38,7 @@ impl RaftNode {
             .then_some(self.id)
     }
 
-    /// Whether it answers its own.
+    /// Whether this server acknowledges its own quorum check.
     #[must_use]
     pub fn answers_itself(&self, call: Call) -> bool {
         self.seems_leader() && !self.on_hold() && self.door.follows(call, self.id)
