@@ -1,9 +1,9 @@
-//! The application service layer: one method for each intention of an operator, named as in the
-//! command line. Faces translate to these methods and back; they decide nothing.
+//! The service layer: one method for each operation, named as on the command line. Front ends only translate
+//! to and from these methods.
 //!
-//! Reads come from the registry (confirmed by a quorum where it matters) and from what this server
-//! believes; writes are registry commands through the leader. Long work returns the revision that
-//! started it and never blocks.
+//! Reads come from the registry (confirmed by a quorum where it matters) and from this server's view. Writes
+//! are registry commands through the leader. A long operation returns the revision that started it, without
+//! blocking.
 
 pub mod access;
 pub mod alerts;
@@ -71,12 +71,12 @@ pub use self::{
     ports::{Authority, Fleet, Node},
 };
 
-/// The longest reason that an operator may give.
+/// The maximum length of an operator's reason, in characters.
 const MOST_WORDS: usize = 200;
-/// How long an answer waits for this server to apply what was just accepted.
+/// How long a reply waits for this server to apply an accepted change.
 const OWN_WRITE: Duration = Duration::from_secs(2);
 
-/// Everything that a face can ask of this node. Cheap to clone.
+/// All operations that front ends can call on this node. Cheap to clone.
 #[derive(Clone)]
 pub struct App {
     node: Arc<dyn Node>,
@@ -89,20 +89,19 @@ pub struct App {
     resources: Option<Arc<dyn ports::ResourceCheck>>,
     machine: Option<Arc<dyn ports::Machine>>,
     web: Option<Arc<web::Door>>,
-    /// How it stands with this server's clock, where it follows others.
+    /// The clock's synchronisation state, if it follows other servers.
     clock: Option<watch::Receiver<Standing>>,
     guarded: stack::Guarded,
-    /// The turns of those that want to join.
+    /// Limits concurrent joins.
     joins: Arc<Semaphore>,
     unlisted: Arc<access::Unlisted>,
     stranded: Arc<status::Stranded>,
-    /// When this was made, which is when the node began.
+    /// The node's start time.
     started: tasuki_core::time::WallTime,
 }
 
 impl App {
-    /// Puts the layer on a node. `scripts` is the folder against which relative script paths of a
-    /// configuration are resolved.
+    /// `scripts` is the directory against which the configuration's relative script paths are resolved.
     pub fn new(
         node: Arc<dyn Node>,
         fleet: Arc<dyn Fleet>,
@@ -133,43 +132,36 @@ impl App {
         }
     }
 
-    /// With the voting files of this machine.
     #[must_use]
     pub fn with_votes(self, votes: Arc<dyn votes::Votes>) -> Self {
         Self { votes: Some(votes), ..self }
     }
 
-    /// With the mirrored volumes of this server.
     #[must_use]
     pub fn with_mirrors(self, mirrors: Arc<dyn mirrors::Mirrors>) -> Self {
         Self { mirrors: Some(mirrors), ..self }
     }
 
-    /// With whoever finds the files in some places of a disk.
     #[must_use]
     pub fn with_files(self, files: Arc<dyn mirrors::FileFinder>) -> Self {
         Self { files: Some(files), ..self }
     }
 
-    /// With whoever knows what this server can run.
     #[must_use]
     pub fn with_resources(self, resources: Arc<dyn ports::ResourceCheck>) -> Self {
         Self { resources: Some(resources), ..self }
     }
 
-    /// With whoever knows this server's machine.
     #[must_use]
     pub fn with_machine(self, machine: Arc<dyn ports::Machine>) -> Self {
         Self { machine: Some(machine), ..self }
     }
 
-    /// Under a guard that says this of itself.
     #[must_use]
     pub fn with_guard(self, guarded: stack::Guarded) -> Self {
         Self { guarded, ..self }
     }
 
-    /// With the web manager, which lets those in who have a link.
     #[must_use]
     pub fn with_web(self, web: Arc<web::Door>) -> Self {
         Self { web: Some(web), ..self }
@@ -187,13 +179,13 @@ impl App {
         self.node.watch()
     }
 
-    /// Proposes what an operator wants, in their name. When this answers, this server has applied it
-    /// too, if it can in time: whoever reads here next sees what they have just done.
+    /// Proposes a command in an operator's name. Waits a bounded time for this server to apply it, so that
+    /// the caller can read its own write.
     async fn propose(&self, by: &Caller, command: Command) -> Result<Accepted, AppError> {
         self.propose_on(by, command, Vec::new()).await
     }
 
-    /// As [`App::propose`], with the operator's own words, or empty ones.
+    /// Like [`App::propose`], with the operator's reason, which may be empty.
     async fn propose_because(
         &self,
         by: &Caller,
@@ -204,13 +196,15 @@ impl App {
             return self.propose(by, command).await;
         }
         if because.chars().count() > MOST_WORDS || because.chars().any(char::is_control) {
-            return Err(AppError::Invalid(format!("a reason is one line of at most {MOST_WORDS} letters")));
+            return Err(AppError::Invalid(format!(
+                "a reason must be one line of at most {MOST_WORDS} characters"
+            )));
         }
         let said = Reason::said(because).ok_or_else(|| self.applied().not_yet(Level::OWN_WORDS))?;
         self.propose_with(by, command, Some(said), Vec::new()).await
     }
 
-    /// As [`App::propose`], refused when what it was computed from has changed since (R12).
+    /// Like [`App::propose`], but refused if a key in `read` has changed since (R12).
     async fn propose_on(
         &self,
         by: &Caller,
@@ -240,20 +234,20 @@ impl App {
         let accepted = self.node.propose(author, command, reason, read).await?;
         let mut registry = self.node.watch();
         let applied = registry.wait_for(|state| state.revision >= accepted.revision);
-        // A server that is behind is no reason to call what was accepted a failure.
+        // The change was accepted, even if this server lags.
         let _behind = tokio::time::timeout(OWN_WRITE, applied).await;
         Ok(accepted)
     }
 }
 
-/// Now, by this machine's wall clock: for people, and for the expiry of tokens.
+/// The wall-clock time, for display and for the expiry of tokens.
 #[must_use]
 pub fn wall_now() -> WallTime {
     let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
     WallTime(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }
 
-/// So long from now.
+/// The wall-clock time after `span`.
 fn wall_after(span: Duration) -> WallTime {
     WallTime(wall_now().0.saturating_add(u64::try_from(span.as_millis()).unwrap_or(u64::MAX)))
 }

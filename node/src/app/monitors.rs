@@ -1,4 +1,5 @@
-//! How monitors are, in the words that operators read, with the counters of their recovery.
+//! The status of monitors with their recovery counters, and the operations that suspend, resume and fail
+//! them.
 
 use std::time::Duration;
 
@@ -20,29 +21,28 @@ use super::{App, AppError, Caller, Role, fences::not_acknowledged, user_space, w
 /// One monitor.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MonitorStatus {
-    /// Its name.
     pub name: MonitorName,
     /// Its type, as in the configuration.
     #[serde(rename = "type")]
     pub kind: String,
     /// The resource that it watches.
     pub watches: Option<ResourceName>,
-    /// What its recovery mends: a resource, a group, or `cluster`.
+    /// Its recovery target: a resource, a group, or `cluster`.
     pub mends: String,
-    /// All servers together.
+    /// The state across all servers.
     pub state: MonitorState,
-    /// Each server that looks, by number.
+    /// Each server that runs it, by number.
     pub servers: Vec<MonitorOn>,
-    /// An operator has it not look.
+    /// An operator has suspended it.
     #[serde(default)]
     pub suspended: bool,
-    /// Until then; until that is lifted otherwise.
+    /// The end of the suspension; `None` means until it is resumed.
     #[serde(default)]
     pub suspended_until: Option<WallTime>,
 }
 
 impl MonitorStatus {
-    /// What there is to say of its suspension.
+    /// Describes its suspension, if any.
     #[must_use]
     pub fn aside(&self) -> Option<String> {
         self.suspended.then(|| match self.suspended_until {
@@ -53,7 +53,7 @@ impl MonitorStatus {
 }
 
 impl App {
-    /// All monitors, or one, as this server has applied what was found.
+    /// The status of one monitor or all, as applied on this server.
     ///
     /// # Errors
     /// Not allowed, or no such monitor.
@@ -73,7 +73,7 @@ impl App {
         Ok(vec![monitor(&state, name, entry)])
     }
 
-    /// Has a monitor not look: for so long, or until that is lifted.
+    /// Suspends a monitor for a time, or until it is resumed.
     ///
     /// # Errors
     /// Not allowed, refused, no quorum.
@@ -90,7 +90,7 @@ impl App {
         self.propose_because(by, Command::MonitorSuspend { monitor, until }, because).await
     }
 
-    /// Has a suspended monitor look again.
+    /// Resumes a suspended monitor.
     ///
     /// # Errors
     /// Not allowed, refused, no quorum.
@@ -105,10 +105,11 @@ impl App {
         self.propose_because(by, Command::MonitorResume { monitor }, because).await
     }
 
-    /// Has a monitor do as if it had found something wrong: on that server, or where that mends something.
+    /// Injects a failure of a monitor, on the given server or on the only one where it would trigger
+    /// recovery.
     ///
     /// # Errors
-    /// Not allowed, not acknowledged, refused, no quorum, or it is not clear where.
+    /// Not allowed, not confirmed, refused, no quorum, or the server is ambiguous.
     pub async fn monitor_fail(
         &self,
         by: &Caller,
@@ -127,7 +128,7 @@ impl App {
         };
         if !acknowledged {
             return Err(not_acknowledged(format!(
-                "{monitor} would find something wrong on {server}, and {} may be restarted, moved or given up",
+                "{monitor} would report a failure on {server}, and {} may be restarted, moved or stopped",
                 mended(&entry.config.value)
             )));
         }
@@ -139,7 +140,7 @@ fn unknown(name: &MonitorName) -> AppError {
     AppError::Refused(Refusal::NoSuchMonitor(name.clone()))
 }
 
-/// The one server on which a failure can be meant that was said of none.
+/// The only server on which a failure can be injected, for a request that names none.
 fn only_place(state: &State, name: &MonitorName, entry: &MonitorEntry) -> Result<ServerName, AppError> {
     if entry.suspended.is_some() {
         return Err(AppError::Refused(Refusal::MonitorSuspended(name.clone())));
@@ -151,14 +152,16 @@ fn only_place(state: &State, name: &MonitorName, entry: &MonitorEntry) -> Result
             let others: Vec<&str> = places.iter().map(ServerName::as_str).collect();
             let others = others.join(", ");
             Err(AppError::Invalid(format!(
-                "{name} looks on {others} and {last}: name the server (--on SERVER)"
+                "{name} is active on {others} and {last}: name the server (--on SERVER)"
             )))
         }
-        (None, _) => Err(AppError::Invalid(format!("{name} looks on no server now, so it can find nothing"))),
+        (None, _) => Err(AppError::Invalid(format!(
+            "{name} is not active on any server, so it cannot report a failure"
+        ))),
     }
 }
 
-/// What a monitor's recovery mends: a resource, a group, or `cluster`.
+/// A monitor's recovery target: a resource, a group, or `cluster`.
 fn mended(config: &MonitorConfig) -> String {
     match &config.recovery.target {
         RecoveryTarget::Resource(resource) => resource.to_string(),
@@ -170,15 +173,12 @@ fn mended(config: &MonitorConfig) -> String {
 /// One monitor on one server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MonitorOn {
-    /// Which server.
     pub server: ServerName,
-    /// What it found.
     pub state: MonitorState,
-    /// What there is to say about it.
     pub detail: String,
-    /// Restarts used up by its findings here.
+    /// Restarts that it has triggered on this server.
     pub restarts: u32,
-    /// Failovers used up by its findings here.
+    /// Failovers that it has triggered on this server.
     pub failovers: u32,
 }
 
@@ -188,7 +188,7 @@ pub fn all(state: &State) -> Vec<MonitorStatus> {
     state.monitors.iter().map(|(name, entry)| monitor(state, name, entry)).collect()
 }
 
-/// The monitors that watch a resource of a group, or that mend the group or a resource of it.
+/// The monitors whose target or recovery target is the group or one of its resources.
 #[must_use]
 pub fn of_group(state: &State, group: &GroupName, entry: &GroupEntry) -> Vec<MonitorStatus> {
     let Some(config) = entry.config.as_ref().map(|config| &config.value) else { return Vec::new() };
@@ -231,9 +231,9 @@ fn monitor(state: &State, name: &MonitorName, entry: &MonitorEntry) -> MonitorSt
 
 fn on(state: &State, name: &MonitorName, entry: &MonitorEntry, server: &ServerName) -> MonitorOn {
     let up = state.presence(server).is_some_and(|presence| presence.up);
-    // What a server found before it went down says nothing about now.
+    // Ignore the stale report of a server that is down.
     let report = entry.reports.get(server).filter(|_| up);
-    // A monitor's recovery may mend several units: its counters are those of all of them.
+    // A monitor may recover several groups: sum their counters.
     let (restarts, failovers) = state
         .groups
         .values()
@@ -243,7 +243,7 @@ fn on(state: &State, name: &MonitorName, entry: &MonitorEntry, server: &ServerNa
     if report.is_some_and(|report| report.value.state == MonitorState::Error)
         && is_for_all(state, name, entry, server)
     {
-        detail.push_str("; no other server is better off: nothing is moved for it");
+        detail.push_str("; no other server is better off, so there is no failover");
     }
     MonitorOn {
         server: server.clone(),
@@ -254,7 +254,7 @@ fn on(state: &State, name: &MonitorName, entry: &MonitorEntry, server: &ServerNa
     }
 }
 
-/// Whether a finding about the outside asks for nothing, because it is the same everywhere.
+/// Whether an external failure triggers no recovery because no other server is better.
 fn is_for_all(state: &State, name: &MonitorName, entry: &MonitorEntry, server: &ServerName) -> bool {
     let config = &entry.config.value;
     let concerned = if config.kind.is_outside() { concerns(state, config, server) } else { Vec::new() };
@@ -263,7 +263,7 @@ fn is_for_all(state: &State, name: &MonitorName, entry: &MonitorEntry, server: &
     !concerned.is_empty() && concerned.iter().all(nowhere)
 }
 
-/// One word for all servers: Caution when it is bad on some, Error when it is on all that look.
+/// The state across servers: Caution if the monitor fails on some, Error if on all where it is active.
 pub(super) fn together(states: impl Iterator<Item = MonitorState>) -> MonitorState {
     let states: Vec<MonitorState> = states.collect();
     let looking: Vec<MonitorState> = states
@@ -293,7 +293,7 @@ mod tests {
             (&[Normal, Error, Normal], Caution),
             (&[Normal, Caution], Caution),
             (&[Error, Error], Error),
-            // Only where its target runs does it look.
+            // A monitor is active only where its target runs.
             (&[Unused, Normal, Unused], Normal),
             (&[Unused, Error, Unused], Error),
             (&[Unused, Unused], Unused),

@@ -1,20 +1,20 @@
-//! What agents of resources note for each other.
+//! Attributes that resource agents share through the registry, like Pacemaker's node attributes.
 
 use tasuki_actors::handle::Accepted;
 use tasuki_core::{ids::ServerName, registry::Command};
 
 use super::{App, AppError, Caller, Role};
 
-/// A name, and what stands under it, are no longer.
+/// The maximum length of a name and of a value, in bytes.
 const LONGEST: usize = 500;
-/// So many names are enough for all agents of a cluster.
+/// The maximum number of names in a cluster.
 const MOST: usize = 1000;
 
 impl App {
-    /// Notes something for the agents of resources: of a server, or of the cluster. With no value it is forgotten.
+    /// Sets an attribute of a server or of the cluster. `None` deletes it.
     ///
     /// # Errors
-    /// Not allowed, no such server, no quorum, or nothing that can be noted.
+    /// Not allowed, no such server, no quorum, or an invalid name or value.
     pub async fn agent_note(
         &self,
         by: &Caller,
@@ -26,13 +26,15 @@ impl App {
         by.must_be(Role::Operator)?;
         let plain = |c: char| c.is_ascii_alphanumeric() || "-_.:#".contains(c);
         if name.is_empty() || name.len() > LONGEST || !name.chars().all(plain) {
-            return Err(AppError::Invalid(format!("{name:?} is no name: write letters, digits and `-_.:#`")));
+            return Err(AppError::Invalid(format!(
+                "{name:?} is not a valid name: use letters, digits and `-_.:#`"
+            )));
         }
-        // Some agents hand what they read to their shell.
+        // Some agents pass the value to a shell.
         let spoils = |c: char| c.is_control() || "\"'`$\\".contains(c);
         if value.as_ref().is_some_and(|value| value.len() > LONGEST || value.contains(spoils)) {
-            let most = format!("at most {LONGEST} letters, without quotes, `$` and backslashes");
-            return Err(AppError::Invalid(format!("{name} cannot be that: write {most}")));
+            let most = format!("at most {LONGEST} characters, without quotes, `$` or backslashes");
+            return Err(AppError::Invalid(format!("invalid value for {name}: use {most}")));
         }
         let state = self.node.read().await?;
         let noted = state.notes.get(&name).map(|item| &item.value);
@@ -40,13 +42,13 @@ impl App {
             Some(server) => noted.and_then(|noted| noted.servers.get(server)).map(|of| &of.value),
             None => noted.and_then(|noted| noted.cluster.as_ref()),
         };
-        // Agents say the same again at every look.
+        // Agents repeat the same value at every probe.
         if known == value.as_ref() {
             return Ok(Accepted { revision: state.revision, raft_id: None });
         }
         if noted.is_none() && state.notes.len() >= MOST {
             return Err(AppError::Invalid(format!(
-                "agents have noted {MOST} things already; forget some first"
+                "agents have already set {MOST} attributes; delete some first"
             )));
         }
         self.propose(by, Command::Note { name, server, value, until_reboot }).await

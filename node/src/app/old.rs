@@ -1,5 +1,6 @@
-//! What a server answers that has lost the quorum: what it had applied, marked as old. Of itself it knows better:
-//! its guard has stopped what ran, and nobody could write that down.
+//! Stale reads. A server without quorum answers from its last applied state, and marks the answer as stale.
+//! It corrects the state of its own groups: the guard has stopped them, but that could not be written to the
+//! registry.
 
 use std::{cell::Cell, sync::Arc};
 
@@ -15,21 +16,21 @@ use tasuki_core::{
 
 use super::{App, AppError, status::current_report, wall_now};
 
-/// What is said where something was stopped without a word in the registry.
+/// The detail of a resource whose stop is not in the registry.
 const STOPPED: &str = "stopped here, because the quorum was lost";
 
 tokio::task_local! {
     static QUESTION: Question;
 }
 
-/// Whoever asks, and what becomes of it.
+/// The staleness context of one request.
 struct Question {
-    /// They take what is old, where nothing newer can be had.
+    /// The caller accepts a stale answer if there is no quorum.
     takes_old: bool,
     got_old: Cell<bool>,
 }
 
-/// Answers a question, and says whether the answer may be old.
+/// Runs a request, and returns whether its answer may be stale.
 pub async fn answered<T>(takes_old: bool, work: impl Future<Output = T>) -> (T, bool) {
     let question = Question { takes_old, got_old: Cell::new(false) };
     let work = async {
@@ -40,14 +41,14 @@ pub async fn answered<T>(takes_old: bool, work: impl Future<Output = T>) -> (T, 
 }
 
 impl App {
-    /// The registry as this server has applied it, to be looked at.
+    /// The registry as applied on this server, for display.
     pub(super) fn seen(&self) -> Arc<State> {
         let (state, node) = (self.applied(), self.node.status());
         let has_lease = node.lease_end.is_some_and(|end| end > node.now);
         if has_lease || node.raft.leader.is_some() || state.settings.is_none() {
             return state;
         }
-        // Nobody asks where a test calls this by itself.
+        // The task-local is unset when a test calls this directly.
         let _ = QUESTION.try_with(|question| question.got_old.set(true));
         let since = node.lease_end.map_or(self.started, |end| {
             let ago = u64::try_from(node.now.since(end).as_millis()).unwrap_or_default();
@@ -56,7 +57,7 @@ impl App {
         Arc::new(stopped_on(&state, &node.server, since))
     }
 
-    /// The registry as of now, confirmed by a quorum; without one what this server has, for who takes that.
+    /// A quorum read of the registry. Falls back to this server's copy if the caller accepts stale answers.
     pub(super) async fn read(&self) -> Result<Arc<State>, AppError> {
         let takes_old = QUESTION.try_with(|question| question.takes_old).unwrap_or(false);
         match self.node.read().await.map_err(AppError::from) {
@@ -66,7 +67,7 @@ impl App {
     }
 }
 
-/// The registry with what a server without a lease knows of its own groups.
+/// The registry, with this server's groups shown as stopped at lease expiry.
 fn stopped_on(state: &State, me: &ServerName, since: WallTime) -> State {
     let mut state = state.clone();
     for entry in state.groups.values_mut() {

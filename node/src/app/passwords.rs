@@ -1,4 +1,4 @@
-//! Passwords for the web manager: administrators give them, and whoever has one logs in with it.
+//! Sets, removes and verifies passwords for the web manager.
 
 use tasuki_actors::handle::Accepted;
 use tasuki_core::registry::{
@@ -11,28 +11,28 @@ use tokio::{sync::Semaphore, task::spawn_blocking};
 use super::{App, AppError, Caller, Role};
 use crate::identity::{check_name, digest_of, is_known_by};
 
-/// Shorter ones are guessed.
+/// The minimum length, in characters.
 const SHORTEST: usize = 12;
-/// Nobody types more.
+/// The maximum length, in characters.
 const LONGEST: usize = 200;
-/// So many different characters make a password.
+/// The minimum number of distinct characters.
 const DIFFERENT: usize = 5;
 
-/// One is worked on at a time: that takes some tenths of a second of a core.
+/// Hashes one password at a time: each takes some tenths of a second of CPU.
 static WORKS: Semaphore = Semaphore::const_new(1);
 
-/// On a thread beside those that answer: of the runtime for faces, for which no lease waits.
+/// Runs on a blocking thread of the front ends' runtime, on which no lease depends.
 async fn slowly<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, AppError> {
-    let failed = |why: &dyn std::fmt::Display| AppError::Failed(format!("no password can be checked: {why}"));
+    let failed = |why: &dyn std::fmt::Display| AppError::Failed(format!("cannot hash the password: {why}"));
     let _turn = WORKS.acquire().await.map_err(|error| failed(&error))?;
     spawn_blocking(work).await.map_err(|error| failed(&error))
 }
 
 impl App {
-    /// Gives somebody a password with which they log in to the web manager, or another one.
+    /// Sets or replaces a user's password for the web manager.
     ///
     /// # Errors
-    /// Not allowed, no name, no role, too easy to guess, an older member, no quorum.
+    /// Not allowed, an invalid name or role, a weak password, an older member, no quorum.
     pub async fn web_password(
         &self,
         by: &Caller,
@@ -41,7 +41,7 @@ impl App {
         password: String,
     ) -> Result<Accepted, AppError> {
         by.must_be(Role::Admin)?;
-        let role = Holds::parse(&role).ok_or_else(|| AppError::Invalid(format!("`{role}` is no role")))?;
+        let role = Holds::parse(&role).ok_or_else(|| AppError::Invalid(format!("`{role}` is not a role")))?;
         check_name(&name)?;
         if name == "root" {
             let text = "root is the administrator of each server, and logs in with `tasuki web login`; name a person";
@@ -59,10 +59,10 @@ impl App {
         self.propose(by, Command::Password { command }).await
     }
 
-    /// Takes somebody's password back. Who has logged in with it is out at once.
+    /// Removes a user's password, which ends the user's sessions at once.
     ///
     /// # Errors
-    /// Not allowed, they have none, no quorum.
+    /// Not allowed, the user has no password, no quorum.
     pub async fn web_withdraw(&self, by: &Caller, name: String) -> Result<Accepted, AppError> {
         by.must_be(Role::Admin)?;
         if self.node.read().await?.password(&name).is_none() {
@@ -73,8 +73,8 @@ impl App {
         self.propose(by, Command::Password { command: PasswordCommand::Withdraw { name } }).await
     }
 
-    /// What somebody may do who knows this password; nothing where it is not theirs, or they have none. Takes as long
-    /// either way.
+    /// Verifies a password, and returns the user's entry. Takes equally long for a wrong password and for an
+    /// unknown user.
     pub(crate) async fn knows(&self, name: &str, password: String) -> Result<Option<Password>, AppError> {
         let known = self.applied().password(name).cloned();
         let digest = known.as_ref().map(|known| known.digest.clone());
@@ -83,7 +83,7 @@ impl App {
     }
 }
 
-/// Why whoever guesses would find it soon.
+/// Why the password is too weak, if it is.
 fn too_easy(name: &str, password: &str) -> Option<String> {
     let letters: Vec<char> = password.to_lowercase().chars().collect();
     let mut different = letters.clone();
@@ -93,7 +93,7 @@ fn too_easy(name: &str, password: &str) -> Option<String> {
         return Some(format!("has {} characters: it needs {SHORTEST} to {LONGEST}", letters.len()));
     }
     if letters.iter().any(|one| one.is_control()) {
-        return Some("has a character that is no letter, digit, mark or space".to_owned());
+        return Some("contains a control character".to_owned());
     }
     if different.len() < DIFFERENT {
         return Some(format!("has only {} different characters", different.len()));
@@ -112,7 +112,7 @@ mod tests {
             ("short", "has 5 characters"),
             ("abababababab", "2 different"),
             ("mei-Mei-mei-12", "little more than the name"),
-            ("two\nlines are none", "no letter"),
+            ("two\nlines are none", "control character"),
         ] {
             let said = too_easy("mei", password);
             assert!(said.as_ref().is_some_and(|said| said.contains(why)), "{password}: {said:?}");

@@ -1,5 +1,4 @@
-//! What would follow: the core's forecast, in the words that faces show. Nothing here changes
-//! anything.
+//! What-if forecasts from the core, converted for the front ends. Read-only.
 
 use std::collections::BTreeSet;
 
@@ -24,12 +23,12 @@ use super::{
     status::{self, ServerState},
 };
 
-/// What is supposed to happen, all at once.
+/// A scenario: events that happen at the same time.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Supposed {
     /// A configuration that is pushed.
     pub config: Option<ClusterConfig>,
-    /// With it comes back what else was wanted once.
+    /// The rest of the desired state, when a backup is restored.
     pub wishes: Option<Wishes>,
     /// Servers that lose power.
     pub server_down: Vec<ServerName>,
@@ -37,9 +36,9 @@ pub struct Supposed {
     pub server_up: Vec<ServerName>,
     /// Servers that an operator puts on standby.
     pub standby: Vec<ServerName>,
-    /// Servers on standby to which an operator gives groups again.
+    /// Servers that an operator resumes from standby.
     pub resumed: Vec<ServerName>,
-    /// Cables that are cut: whose, and to which network.
+    /// Links that go down, by server and network.
     pub cable_cut: Vec<(ServerName, NetworkName)>,
     /// Groups that an operator moves, and where to.
     pub moved: Vec<(GroupName, Option<ServerName>)>,
@@ -49,16 +48,16 @@ pub struct Supposed {
     pub stopped: Vec<GroupName>,
 }
 
-/// What would follow.
+/// The forecast for a scenario.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Plan {
     /// What would happen, in order.
     pub steps: Vec<PlanStep>,
-    /// Every group that is touched.
+    /// Every affected group.
     pub interruptions: Vec<Interruption>,
-    /// Groups that are wanted and would not run in the end.
+    /// Groups that should run and would end up stopped.
     pub down: Vec<GroupName>,
-    /// Nothing more would follow.
+    /// The forecast reached a stable state.
     pub settled: bool,
     /// How it would end.
     pub ending: String,
@@ -69,9 +68,8 @@ pub struct Plan {
 pub struct PlanStep {
     /// Milliseconds after the beginning.
     pub after_ms: u64,
-    /// What kind of step, one word.
+    /// The kind of step, as one word.
     pub kind: String,
-    /// What.
     pub text: String,
     /// Why, when it is a decision.
     pub reason: Option<String>,
@@ -81,20 +79,19 @@ pub struct PlanStep {
     pub server: Option<ServerName>,
 }
 
-/// What one loss would do.
+/// The effect of a single failure.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MatrixRow {
     /// What is lost: `server`, `cable` or `network`.
     pub kind: String,
-    /// Its name.
     pub loss: String,
-    /// Servers that no other one would hear any more.
+    /// Servers that would be isolated.
     pub cut_off: Vec<ServerName>,
     /// The groups that would be interrupted.
     pub interruptions: Vec<Interruption>,
     /// Groups that run now and would not run any more.
     pub down: Vec<GroupName>,
-    /// Nothing more would follow.
+    /// The forecast reached a stable state.
     pub settled: bool,
     /// How it would end.
     pub ending: String,
@@ -128,10 +125,10 @@ impl Supposed {
     }
 }
 
-/// Plays what would follow.
+/// Simulates a scenario.
 ///
 /// # Errors
-/// When something that is supposed cannot happen.
+/// When the scenario is impossible.
 pub fn forecast(picture: &Picture, supposed: &Supposed, by: &str) -> Result<Plan, AppError> {
     let Forecast { steps, interruptions, down, ended } =
         forecast::forecast(picture, &supposed.changes(), by).map_err(impossible)?;
@@ -148,7 +145,7 @@ pub fn forecast(picture: &Picture, supposed: &Supposed, by: &str) -> Result<Plan
     Ok(Plan { steps: steps.collect(), interruptions, down, settled, ending })
 }
 
-/// What each single loss would do. `broken` are the cables that carry nothing now.
+/// The effect of each single failure. `broken` lists the links that are down now.
 #[must_use]
 pub fn matrix(picture: &Picture, broken: &BTreeSet<(ServerName, NetworkName)>) -> Vec<MatrixRow> {
     let rows = matrix::matrix(picture, broken).into_iter().map(|row| {
@@ -172,8 +169,8 @@ pub fn matrix(picture: &Picture, broken: &BTreeSet<(ServerName, NetworkName)>) -
     rows.collect()
 }
 
-/// What goes on, or stands still, on servers that lose their lease: all of them where no quorum is
-/// left, otherwise those that are cut off.
+/// Describes the resources that keep running or are frozen on servers that lose their lease: all servers if
+/// quorum is lost, otherwise the isolated ones.
 fn left(picture: &Picture, ended: &Ended, cut_off: &[ServerName]) -> String {
     let all = matches!(ended, Ended::NoQuorum { .. });
     let spared = spared(&picture.state, |server| all || cut_off.contains(server));
@@ -211,7 +208,7 @@ fn impossible(error: Impossible) -> AppError {
                 message: other.to_string(),
                 remedy:
                     "`tasuki server list` shows which servers are up, `tasuki config show` the networks; \
-                     suppose something that can happen"
+                     choose a possible scenario"
                         .to_owned(),
                 exit: Exit::Usage,
             }
@@ -219,10 +216,10 @@ fn impossible(error: Impossible) -> AppError {
     }
 }
 
-/// A picture that `tasuki plan --save` wrote.
+/// Parses a snapshot that `tasuki plan --save` wrote.
 ///
 /// # Errors
-/// When it is none.
+/// When the text is not a snapshot.
 pub fn read_picture(text: &str, file: &str) -> Result<Picture, AppError> {
     serde_json::from_str(text).map_err(|error| AppError::Coded {
         code: "TSK-1721".to_owned(),
@@ -233,20 +230,20 @@ pub fn read_picture(text: &str, file: &str) -> Result<Picture, AppError> {
 }
 
 impl App {
-    /// What would follow if something happened.
+    /// Forecasts a scenario from the current state.
     ///
     /// # Errors
-    /// Not allowed, no quorum, or it cannot happen.
+    /// Not allowed, no quorum, or the scenario is impossible.
     pub async fn plan_forecast(&self, by: &Caller, supposed: &Supposed) -> Result<Plan, AppError> {
         by.must_be(Role::Viewer)?;
         let picture = self.picture().await?;
         forecast(&picture, supposed, &by.name)
     }
 
-    /// As [`App::plan_forecast`], with the configuration as text.
+    /// Like [`App::plan_forecast`], with the configuration as text.
     ///
     /// # Errors
-    /// Mistakes in the configuration too.
+    /// Also an invalid configuration.
     pub async fn plan_forecast_with(
         &self,
         by: &Caller,
@@ -261,7 +258,7 @@ impl App {
         self.plan_forecast(by, &supposed).await
     }
 
-    /// What the loss of each single server and path would do now.
+    /// The effect of losing each single server, link and network now.
     ///
     /// # Errors
     /// Not allowed, no quorum.
@@ -271,7 +268,7 @@ impl App {
         Ok(matrix(&picture, &broken(&self.node.status().server, &self.node.view())))
     }
 
-    /// Everything that a forecast begins with.
+    /// The snapshot from which a forecast starts.
     ///
     /// # Errors
     /// Not allowed, no quorum.
@@ -280,14 +277,14 @@ impl App {
         self.picture().await
     }
 
-    /// The registry, confirmed by a quorum, as far as a forecast needs it, and who is heard here.
+    /// A quorum read of the registry, without secrets, and this server's view of its peers.
     async fn picture(&self) -> Result<Picture, AppError> {
         let state = super::secrets::hidden(&*self.read().await?);
         Ok(picture(&state, &self.node.view(), &self.node.status()))
     }
 }
 
-/// What a forecast begins with, as one server sees it.
+/// Builds a forecast's snapshot from one server's view.
 #[must_use]
 pub fn picture(state: &State, view: &View, node: &NodeStatus) -> Picture {
     let mut picture = Picture::of(State {
@@ -308,8 +305,8 @@ pub fn picture(state: &State, view: &View, node: &NodeStatus) -> Picture {
     picture
 }
 
-/// The cables that carry nothing, as one server sees it: its own where it hears nobody, those of the
-/// others where it hears somebody else.
+/// The links that are down, as inferred by one server: its own on a network where it hears no peer, otherwise
+/// those of the silent peers.
 #[must_use]
 pub fn broken(here: &ServerName, view: &View) -> BTreeSet<(ServerName, NetworkName)> {
     let paths = view.peers.iter().filter(|(_, peer)| peer.gossip != GossipState::Dead);

@@ -1,4 +1,4 @@
-//! Server pools as faces show them.
+//! Server pools, as the front ends show them.
 
 use serde::{Deserialize, Serialize};
 use tasuki_core::{
@@ -15,32 +15,28 @@ use super::{
 /// One pool.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PoolView {
-    /// Its name.
     pub name: PoolName,
-    /// It is part of Tasuki.
     pub built_in: bool,
-    /// For people.
     pub comment: String,
     /// It is filled up to this many servers first.
     pub min: u32,
-    /// It never has more.
+    /// The maximum number of servers.
     pub max: Option<u32>,
     /// The more important pool is filled first.
     pub importance: u32,
-    /// Only these may be in it; any when empty.
+    /// The eligible servers; all if empty.
     pub allowed: Vec<ServerName>,
-    /// The servers that are in it, by number.
+    /// Its current servers, by number.
     pub servers: Vec<ServerName>,
     /// The resources and groups that name it.
     pub users: Vec<String>,
 }
 
 impl App {
-    /// Every pool or one, as this server has applied it: the most important first, `Generic` and
-    /// `Free` last.
+    /// One pool or all, as applied on this server: the most important first, `Generic` and `Free` last.
     ///
     /// # Errors
-    /// When the caller may not, or there is no such pool.
+    /// Not allowed, or no such pool.
     pub fn pool_status(&self, by: &Caller, name: Option<&PoolName>) -> Result<Vec<PoolView>, AppError> {
         by.must_be(Role::Viewer)?;
         let state = self.applied();
@@ -95,7 +91,7 @@ fn empty(state: &State, name: &PoolName) -> PoolView {
     }
 }
 
-/// The members that have joined, by number; who is in no pool is in `Free`.
+/// The pool's joined servers, by number. A server without a pool is in `Free`.
 fn servers_of(state: &State, name: &PoolName) -> Vec<ServerName> {
     let members = state.pool_members.as_ref().map(|members| &members.value);
     let pool_of = |server: &ServerName| members.and_then(|members| members.get(server));

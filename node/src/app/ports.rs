@@ -1,5 +1,5 @@
-//! What the service layer needs from the rest of the program, named by itself, so that tests can
-//! put a registry in memory in its place.
+//! The traits through which the service layer reaches the rest of the program. Tests replace them with
+//! in-memory fakes.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -45,12 +45,12 @@ use super::{
 };
 use crate::identity::{Identity, Token, Welcome};
 
-/// The actor tree of this node; in the program always a [`NodeHandle`].
+/// This node's actor tree. Outside tests, always a [`NodeHandle`].
 #[async_trait]
 pub trait Node: Send + Sync + 'static {
     /// Follows the registry as this server applies it.
     fn watch(&self) -> watch::Receiver<Arc<State>>;
-    /// The registry as of now, confirmed by a quorum.
+    /// A quorum read of the registry.
     async fn read(&self) -> Result<Arc<State>, RegistryError>;
     /// Proposes a command.
     async fn propose(
@@ -60,7 +60,7 @@ pub trait Node: Send + Sync + 'static {
         reason: Option<Reason>,
         read: Vec<(Key, Revision)>,
     ) -> Result<Accepted, RegistryError>;
-    /// A program wants a lock, or joins a crew. `near`: it is on this server.
+    /// Requests a lock or joins a crew. `near`: the program is on this server.
     async fn claim(
         &self,
         _by: Author,
@@ -70,9 +70,9 @@ pub trait Node: Send + Sync + 'static {
     ) -> Result<Stay, RegistryError> {
         Err(RegistryError::NoQuorum(format!("{place} cannot be reached from here")))
     }
-    /// A program gives its place back.
+    /// Releases a claim.
     async fn give_back(&self, _by: Author, _id: ClaimId) -> Result<Accepted, RegistryError> {
-        Err(RegistryError::NoQuorum("nobody has a claim here".to_owned()))
+        Err(RegistryError::NoQuorum("this node keeps no claims".to_owned()))
     }
     /// Ties a job to a held lock; returns whether the guard kills it at lease expiry.
     async fn confine(
@@ -83,27 +83,26 @@ pub trait Node: Send + Sync + 'static {
     ) -> Result<bool, ConfineError> {
         Err(RegistryError::NoQuorum("this node keeps no claims".to_owned()).into())
     }
-    /// For how long from now on a lock is held.
+    /// The remaining validity of a lock.
     fn renew(&self, _id: ClaimId) -> Result<Duration, RegistryError> {
         Err(RegistryError::NoQuorum("this node keeps no claims".to_owned()))
     }
-    /// What this server believes of the others.
+    /// This server's view of its peers.
     fn view(&self) -> Arc<View>;
-    /// This node.
     fn status(&self) -> NodeStatus;
-    /// Follows what happens.
+    /// Subscribes to events.
     fn events(&self) -> broadcast::Receiver<Event>;
     /// The live supervision tree as indented text.
     async fn tree(&self) -> String;
-    /// The same, with how each part has lived so far.
+    /// The supervision tree, with each actor's statistics.
     async fn live_tree(&self) -> Option<TreeNode> {
         None
     }
-    /// The folder with the journal of what this server decided; `None` when it keeps none.
+    /// The directory of this server's decision journal; `None` if it keeps none.
     fn journal(&self) -> Option<PathBuf> {
         None
     }
-    /// Asks a fencing device, from this server, whether it answers.
+    /// Tests from this server whether a fencing device responds.
     async fn test_fence(&self, device: &FenceName) -> Result<(), String> {
         Err(format!("{device} cannot be reached from here"))
     }
@@ -111,11 +110,11 @@ pub trait Node: Send + Sync + 'static {
     fn voting_files(&self) -> Vec<FileView> {
         Vec::new()
     }
-    /// What operators should know and the other servers do not know yet.
+    /// Alerts that are not replicated yet.
     fn own_alerts(&self) -> Vec<Alert> {
         Vec::new()
     }
-    /// Tries every way in which people are told of alerts, from this server.
+    /// Tests every notification channel from this server.
     async fn try_notices(&self) -> Vec<(Outlet, Result<String, String>)> {
         Vec::new()
     }
@@ -206,38 +205,37 @@ impl Node for NodeHandle {
     }
 }
 
-/// What one server says about a configuration that it should work with.
+/// One server's validation of a configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LocalCheck {
     /// The revision that it has applied.
     pub revision: Revision,
-    /// What does not fit it, one sentence each.
+    /// The problems found, one sentence each.
     pub problems: Vec<String>,
 }
 
-/// What a configuration brings to a server that it has not had so far, as it is on that server.
+/// The requirements that a configuration adds on one server.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Brought {
     /// Resources that are new or changed, in their groups.
     pub groups: BTreeMap<GroupName, GroupConfig>,
-    /// Addresses of its own.
+    /// The server's new addresses.
     pub addresses: Vec<IpAddr>,
     /// Serial lines and disks that carry heartbeats.
     pub lines: Vec<PathBuf>,
 }
 
-/// What this server would run the resources of a configuration with.
+/// Checks and queries this server's resource agents.
 #[async_trait]
 pub trait ResourceCheck: Send + Sync + 'static {
-    /// Why resources of these groups, as they are on this server, could not run here: a sentence each, with what
-    /// to do.
+    /// Why resources of these groups could not run on this server: one sentence each, with a remedy.
     async fn unfit(&self, groups: &BTreeMap<GroupName, GroupConfig>) -> Vec<String>;
-    /// What this server lacks for what is brought to it: a sentence each, with what to do.
+    /// The new requirements that this server does not meet: one sentence each, with a remedy.
     async fn lacks(&self, brought: Brought) -> Vec<String>;
-    /// What the agent of this type does, and what it can be told; why not, where there is none.
+    /// The description and parameters of a type's agent, or why there is no agent.
     async fn describe(&self, name: &TypeName) -> Result<(String, Vec<AttributeView>), String>;
-    /// The last lines that a resource's programs printed on this server, oldest first: at most so many, none
-    /// from before `since`. Why not, where they cannot be read.
+    /// The last lines of a resource's output on this server, oldest first: at most `most`, none before
+    /// `since`.
     async fn printed(
         &self,
         unit: &GroupName,
@@ -245,35 +243,35 @@ pub trait ResourceCheck: Send + Sync + 'static {
         most: usize,
         since: WallTime,
     ) -> Result<Vec<(WallTime, String)>, String>;
-    /// Whether the agent of this type takes other values of these parameters while its resource runs.
+    /// Whether a type's agent can reload these parameters without a restart.
     async fn takes(&self, name: &TypeName, parameters: &BTreeSet<String>) -> bool;
 }
 
-/// What this server's machine has to say, whatever cluster it is in.
+/// Information about this server's operating system.
 pub trait Machine: Send + Sync + 'static {
-    /// Its logs since then, and reports of how it is: a file after the other.
+    /// System logs from `since` on, and diagnostic reports, file by file.
     fn logs(&self, since: WallTime) -> BoxStream<'static, Found>;
-    /// What keeps its clock right; `None` when nothing does.
+    /// The time service, if there is one.
     fn clock_keeper(&self) -> Option<String>;
 }
 
-/// The clock that people read on this server's machine, as far as it can be led.
+/// This server's adjustable wall clock.
 pub trait WallClock: Send + Sync + 'static {
-    /// Leads it on by so many microseconds, slowly and never back, in place of what was under way. Zero ends that.
+    /// Slews the clock by this many microseconds; it never runs backwards. Replaces any slew in progress, and
+    /// zero cancels it.
     ///
     /// # Errors
-    /// When this process may not.
+    /// When this process lacks the privilege.
     fn lead(&self, by_us: i64) -> io::Result<()>;
 }
 
-/// Questions to the service layers of other servers.
+/// Calls to the service layers of other servers.
 #[async_trait]
 pub trait Fleet: Send + Sync + 'static {
-    /// Asks a server what it says about `text`, once it has applied `wait_for` (or gave up
-    /// waiting).
+    /// Validates `text` on a server, which replies once it has applied `wait_for` or timed out.
     ///
     /// # Errors
-    /// When the server cannot be asked; the text says why.
+    /// When the server is unreachable.
     async fn check_there(
         &self,
         server: &ServerName,
@@ -283,10 +281,10 @@ pub trait Fleet: Send + Sync + 'static {
         wait_for: Revision,
     ) -> Result<LocalCheck, String>;
 
-    /// Asks a server what it finds at these paths.
+    /// Inspects voting files at these paths on a server.
     ///
     /// # Errors
-    /// When the server cannot be asked; the text says why.
+    /// When the server is unreachable.
     async fn votes_there(
         &self,
         _server: &ServerName,
@@ -294,26 +292,26 @@ pub trait Fleet: Send + Sync + 'static {
         _port: u16,
         _paths: &[PathBuf],
     ) -> Result<Vec<VoteView>, String> {
-        Err("cannot be asked".to_owned())
+        Err("cannot be queried".to_owned())
     }
 
-    /// Asks a server how its copies of mirrored disks are.
+    /// Fetches the status of a server's replicas.
     ///
     /// # Errors
-    /// When the server cannot be asked; the text says why.
+    /// When the server is unreachable.
     async fn mirrors_there(
         &self,
         _server: &ServerName,
         _addresses: &[IpAddr],
         _port: u16,
     ) -> Result<Vec<CopyHere>, String> {
-        Err("cannot be asked".to_owned())
+        Err("cannot be queried".to_owned())
     }
 
-    /// Asks a server, for this caller, what its copy of a disk has that others lack.
+    /// Fetches, for this caller, the data that a server's replica has and others lack.
     ///
     /// # Errors
-    /// When the server cannot be asked, or what it answered.
+    /// When the server is unreachable or returns an error.
     async fn mirror_differences_there(
         &self,
         server: &ServerName,
@@ -322,13 +320,13 @@ pub trait Fleet: Send + Sync + 'static {
         _by: &Caller,
         _volume: &VolumeName,
     ) -> Result<Vec<Difference>, AppError> {
-        Err(AppError::Unreachable(format!("{server} cannot be asked")))
+        Err(AppError::Unreachable(format!("{server} cannot be queried")))
     }
 
-    /// Asks a server, for this caller, what a resource's programs printed there.
+    /// Fetches, for this caller, a resource's output on a server.
     ///
     /// # Errors
-    /// When the server cannot be asked, or what it answered.
+    /// When the server is unreachable or returns an error.
     async fn printed_there(
         &self,
         server: &ServerName,
@@ -337,26 +335,26 @@ pub trait Fleet: Send + Sync + 'static {
         _by: &Caller,
         _asked: Asked,
     ) -> Result<Printed, AppError> {
-        Err(AppError::Unreachable(format!("{server} cannot be asked")))
+        Err(AppError::Unreachable(format!("{server} cannot be queried")))
     }
 
     /// Compares a server's clock with the one here.
     ///
     /// # Errors
-    /// When the server cannot be asked; the text says why.
+    /// When the server is unreachable.
     async fn clock_there(
         &self,
         _server: &ServerName,
         _addresses: &[IpAddr],
         _port: u16,
     ) -> Result<Seen, String> {
-        Err("cannot be asked".to_owned())
+        Err("cannot be queried".to_owned())
     }
 
-    /// Asks a server, for this caller, for its logs and reports.
+    /// Fetches, for this caller, a server's logs and reports.
     ///
     /// # Errors
-    /// When the server cannot be asked, or what it answered.
+    /// When the server is unreachable or returns an error.
     async fn logs_there(
         &self,
         server: &ServerName,
@@ -365,13 +363,13 @@ pub trait Fleet: Send + Sync + 'static {
         _by: &Caller,
         _wanted: Wanted,
     ) -> Result<BoxStream<'static, Result<Piece, AppError>>, AppError> {
-        Err(AppError::Unreachable(format!("{server} cannot be asked")))
+        Err(AppError::Unreachable(format!("{server} cannot be queried")))
     }
 
-    /// Has a server carry out an order of this caller.
+    /// Forwards this caller's mirror request to a server.
     ///
     /// # Errors
-    /// When the server cannot be asked, or what it answered.
+    /// When the server is unreachable or returns an error.
     async fn mirror_order_there(
         &self,
         server: &ServerName,
@@ -381,26 +379,25 @@ pub trait Fleet: Send + Sync + 'static {
         _volume: &VolumeName,
         _order: &Order,
     ) -> Result<OrderDone, AppError> {
-        Err(AppError::Unreachable(format!("{server} cannot be asked")))
+        Err(AppError::Unreachable(format!("{server} cannot be queried")))
     }
 }
 
-/// The cluster's certificate authority, as far as joining needs it; in the program always an
-/// [`Identity`].
+/// The cluster's certificate authority, as needed for joins. Outside tests, always an [`Identity`].
 pub trait Authority: Send + Sync + 'static {
-    /// Makes a token; nothing is remembered.
+    /// Generates a token without storing it.
     ///
     /// # Errors
-    /// When there is no randomness.
+    /// When the random number generator fails.
     fn new_token(&self) -> Result<Token, AppError>;
-    /// The keys behind it, where there are any.
+    /// The underlying keys, if any.
     fn identity(&self) -> Option<&Identity> {
         None
     }
-    /// Makes a certificate for a new member's key, and hands out what all servers share.
+    /// Issues a certificate for a new member's key, and returns it with the keys that all servers share.
     ///
     /// # Errors
-    /// When the name or the key does not fit into a certificate.
+    /// When the name or the key is not valid for a certificate.
     fn issue(
         &self,
         server: &ServerName,

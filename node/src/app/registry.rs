@@ -12,28 +12,26 @@ use tasuki_core::{
 
 use super::{App, AppError, Caller, Role, error::Kind};
 
-/// The changes that `history` shows when nobody says how many.
+/// The default number of changes that `history` shows.
 pub const HISTORY_SHOWN: usize = 50;
 
-/// One object of the registry, as faces show it.
+/// One object of the registry, as the front ends show it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ItemView {
     /// Its path.
     pub key: String,
-    /// Its value.
     pub value: serde_json::Value,
-    /// The revision that made it.
+    /// The revision that created it.
     pub created: Revision,
     /// The revision that changed it last.
     pub modified: Revision,
-    /// When that was.
+    /// The time of the last change.
     pub at: WallTime,
 }
 
 /// A change as it is applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Watched {
-    /// The change.
     pub change: Change,
     /// Changes before this one are no longer kept.
     pub gap: bool,
@@ -70,7 +68,7 @@ impl App {
     /// The newest changes that touched keys under a prefix, oldest first.
     ///
     /// # Errors
-    /// Only when the caller may not.
+    /// Not allowed.
     pub fn registry_history(
         &self,
         by: &Caller,
@@ -94,7 +92,7 @@ impl App {
     /// Every change after a revision, as this server applies it.
     ///
     /// # Errors
-    /// Only when the caller may not.
+    /// Not allowed.
     pub fn registry_watch(
         &self,
         by: &Caller,
@@ -134,7 +132,7 @@ fn touches(change: &Change, prefix: &str) -> bool {
     prefix.is_empty() || change.keys.iter().any(|key| is_under(key, prefix))
 }
 
-/// Whether a key is under a prefix, by whole words: `groups/web` does not find `groups/web2`.
+/// Matches whole path segments: `groups/web` does not match `groups/web2`.
 fn is_under(key: &Key, prefix: &str) -> bool {
     let prefix = prefix.trim_matches('/');
     let path = key.to_string();
@@ -148,7 +146,7 @@ pub fn dump(state: &State) -> Vec<ItemView> {
     state.keys().iter().filter_map(|key| shown(state, key)).collect()
 }
 
-/// Without secrets, whoever asks: an administrator reads them with `config show`.
+/// Hides secrets from every role. An administrator reads them with `config show`.
 fn shown(state: &State, key: &Key) -> Option<ItemView> {
     let mut view = item(state, key)?;
     super::secrets::hide(&mut view.value);
@@ -193,7 +191,7 @@ fn item(state: &State, key: &Key) -> Option<ItemView> {
             at,
         })
     }
-    /// Most of them follow from other changes, and change no revision here.
+    /// Most alerts derive from other changes, and do not advance this item's revision.
     fn alerts(key: &Key, state: &State) -> ItemView {
         let alerts = &state.alerts;
         ItemView {

@@ -1,4 +1,4 @@
-//! Decisions that were kept, and the same decisions made again.
+//! Lists the decision journal, and replays a round from its recorded input.
 
 use std::path::{Path, PathBuf};
 
@@ -12,10 +12,10 @@ use tasuki_core::{
 
 use super::{App, AppError, Caller, Role, error::Exit};
 
-/// The rounds that a list shows when nobody says how many.
+/// The default number of rounds in a list.
 pub const SHOWN: usize = 20;
 
-/// One round of deciding.
+/// One decision round.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Round {
     /// Its number on the server that decided.
@@ -24,31 +24,27 @@ pub struct Round {
     pub at: WallTime,
     /// What it was about.
     pub about: String,
-    /// Its input was kept: it can be decided again.
+    /// Its input was recorded, so it can be replayed.
     pub has_input: bool,
-    /// What was decided.
     pub decisions: Vec<DecisionLine>,
 }
 
 /// One decision.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DecisionLine {
-    /// What.
     pub what: String,
-    /// Why.
     pub reason: String,
     /// What it was computed from, as `key@revision`.
     pub read: Vec<String>,
 }
 
-/// A round and what comes out of its input now.
+/// A recorded round and its replay.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Replay {
-    /// As it was kept.
     pub round: Round,
-    /// As it comes out now.
+    /// The decisions of the replay.
     pub again: Vec<DecisionLine>,
-    /// Both are the same, to the last reason.
+    /// The decisions and their reasons are identical.
     pub same: bool,
     /// The revision of the registry that it was decided on.
     pub revision: Revision,
@@ -67,23 +63,23 @@ pub fn list(dir: &Path, limit: usize) -> Result<Vec<Round>, AppError> {
     Ok(entries.into_iter().map(round).collect())
 }
 
-/// Decides once more on what a round was decided on.
+/// Replays a round from its recorded input.
 ///
 /// # Errors
-/// When there is no such round, or its input was not kept.
+/// When there is no such round, or its input was not recorded.
 pub fn replay(dir: &Path, id: u64) -> Result<Replay, AppError> {
     let found = journal::find(dir, id).map_err(|error| unreadable(&error))?;
     let (entry, input) = found.ok_or_else(|| AppError::Coded {
         code: "TSK-1722".to_owned(),
-        message: format!("this server's journal has no round of deciding with the number {id}"),
-        remedy: "`tasuki replay` lists those that are kept; each server keeps what it decided while it led"
+        message: format!("this server's journal has no decision round {id}"),
+        remedy: "`tasuki replay` lists the recorded rounds; each server records its own decisions as leader"
             .to_owned(),
         exit: Exit::NotFound,
     })?;
     let input = input.ok_or_else(|| AppError::Coded {
         code: "TSK-1723".to_owned(),
-        message: format!("the input of round {id} was not kept: it was too large, or the disk too slow"),
-        remedy: "`tasuki replay` shows which rounds can be decided again".to_owned(),
+        message: format!("the input of round {id} was not recorded: it was too large, or the disk too slow"),
+        remedy: "`tasuki replay` shows which rounds can be replayed".to_owned(),
         exit: Exit::Failed,
     })?;
     let again = input.decide();
@@ -98,17 +94,17 @@ pub fn replay(dir: &Path, id: u64) -> Result<Replay, AppError> {
 }
 
 impl Replay {
-    /// What is said when the same input gives something else.
+    /// Checks that the replay matches the record.
     ///
     /// # Errors
-    /// When it does.
+    /// When they differ.
     pub fn verdict(&self) -> Result<(), AppError> {
         if self.same {
             return Ok(());
         }
         Err(AppError::Coded {
             code: "TSK-1724".to_owned(),
-            message: format!("round {} comes out differently now", self.round.id),
+            message: format!("the replay of round {} differs from the recorded decision", self.round.id),
             remedy: "the server that decided ran another version, or this is a bug: keep the journal and \
                      report it"
                 .to_owned(),
@@ -157,10 +153,10 @@ impl App {
         Ok((rounds, self.node.status().server))
     }
 
-    /// Decides once more on what a round of this server was decided on.
+    /// Replays one of this server's rounds.
     ///
     /// # Errors
-    /// Not allowed, no such round, or its input was not kept.
+    /// Not allowed, no such round, or its input was not recorded.
     pub async fn decision_replay(&self, by: &Caller, id: u64) -> Result<Replay, AppError> {
         by.must_be(Role::Viewer)?;
         let dir = self.node.journal().unwrap_or_default();
@@ -168,7 +164,7 @@ impl App {
     }
 }
 
-/// Files are read where they hold nobody up.
+/// Reads the journal on a blocking thread.
 pub(super) async fn beside<T: Send + 'static>(
     dir: PathBuf,
     read: impl FnOnce(&Path) -> Result<T, AppError> + Send + 'static,

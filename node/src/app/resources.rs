@@ -1,5 +1,5 @@
-//! Resources that stand for themselves: how they are, and starting, stopping and moving their
-//! instances. Adding and changing them is in [`super::edits`].
+//! Standalone resources: their status, and starting, stopping and moving their instances. [`super::edits`]
+//! adds and changes them.
 
 pub mod choice;
 pub mod error;
@@ -19,24 +19,24 @@ use self::{
 };
 use super::{App, AppError, Caller, Role, wall_now};
 
-/// One instance that does what was asked for, from this revision on.
+/// An instance for which a request was accepted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Acted {
     /// The instance: `db#1`.
     pub unit: GroupName,
     /// The revision that accepted it.
     pub revision: Revision,
-    /// Where it was.
+    /// Its previous server.
     pub from: Option<ServerName>,
-    /// The only server that it may run on, when that is not up: it starts when that is.
+    /// The server that it is bound to, if that is down. It starts when the server is up.
     pub waits_for: Option<ServerName>,
 }
 
 impl App {
-    /// Every resource or one, as this server has applied it.
+    /// One resource or all, as applied on this server.
     ///
     /// # Errors
-    /// When the caller may not, or there is no such resource.
+    /// Not allowed, or no such resource.
     pub fn resource_status(
         &self,
         by: &Caller,
@@ -51,7 +51,7 @@ impl App {
         }
     }
 
-    /// Wants every instance online that does not run, or only the one on a server.
+    /// Starts every stopped instance, or only the one on a server.
     ///
     /// # Errors
     /// Not allowed, no such resource, nothing to start, refused, no quorum.
@@ -69,7 +69,7 @@ impl App {
         self.act(by, &state, name, chosen, start).await
     }
 
-    /// Wants every instance offline that runs, or only the one on a server.
+    /// Stops every running instance, or only the one on a server.
     ///
     /// # Errors
     /// Not allowed, no such resource, nothing to stop, refused, no quorum.
@@ -87,10 +87,10 @@ impl App {
         self.act(by, &state, name, chosen, stop).await
     }
 
-    /// Wants one instance on another server.
+    /// Moves one instance to another server.
     ///
     /// # Errors
-    /// Not allowed, no such resource, unclear which instance, refused, no quorum.
+    /// Not allowed, no such resource, an ambiguous instance, refused, no quorum.
     pub async fn resource_relocate(
         &self,
         by: &Caller,
@@ -146,8 +146,8 @@ impl App {
     }
 }
 
-/// Whether the registry as it is would accept all of them, one after the other: none is asked for
-/// when one would be refused.
+/// Dry-runs the commands in order on a copy of the registry, so that none is proposed if one would be
+/// refused.
 fn rehearse(by: &Caller, state: &State, commands: &[Command]) -> Result<(), AppError> {
     let mut copy = state.clone();
     for command in commands {
@@ -181,7 +181,7 @@ pub fn units(state: &State, name: &ResourceName) -> Result<Vec<Unit>, ResourceEr
     Ok(units)
 }
 
-/// Why a name means no resource of its own: it is in a group, or nothing is called so.
+/// The error for a name that is not a standalone resource: it is a member of a group, or unknown.
 pub(super) fn no_such_resource(state: &State, name: &ResourceName) -> ResourceError {
     let groups =
         || state.groups.iter().filter_map(|(unit, entry)| Some((unit, &entry.config.as_ref()?.value)));
@@ -197,7 +197,7 @@ pub(super) fn no_such_resource(state: &State, name: &ResourceName) -> ResourceEr
     }
 }
 
-/// The nearest right word.
+/// The closest known name, as a suggestion.
 pub(super) fn nearest<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> Option<String> {
     tasuki_config::nearest(word, known).map(str::to_owned)
 }

@@ -1,5 +1,5 @@
-//! What people are shown of a configuration: the secrets of fencing devices, of agents and in programs'
-//! variables are for administrators.
+//! Redacts secrets from everyone but administrators: those of fencing devices, agent parameters and
+//! environment variables.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -13,11 +13,11 @@ use tasuki_core::{
 
 use super::{Caller, Role};
 
-/// Every secret of the configuration and of its versions that are still known, to be found in other text.
+/// Every secret in the current and the stored configurations, for redacting other text.
 pub struct Secrets(Vec<String>);
 
 impl Secrets {
-    /// Those of this registry, the longest first: one may be a part of another.
+    /// Sorted longest first, because one secret may contain another.
     #[must_use]
     pub fn of(state: &State) -> Self {
         let mut found = BTreeSet::new();
@@ -31,7 +31,7 @@ impl Secrets {
         }
         let passwords = state.access.iter().flat_map(|access| access.value.passwords.values());
         found.extend(passwords.map(|password| password.digest.clone()));
-        // Nobody would see the words for the asterisks: `passive = "true"` is no password.
+        // Redacting trivial values would make text unreadable: `passive = "true"` is not a password.
         let plain =
             |secret: &String| secret.len() < 4 || ["true", "false", "none"].contains(&secret.as_str());
         let mut found: Vec<String> = found.into_iter().filter(|secret| !plain(secret)).collect();
@@ -39,15 +39,14 @@ impl Secrets {
         Self(found)
     }
 
-    /// These, the longest first.
     #[cfg(test)]
     pub(super) fn known(mut secrets: Vec<String>) -> Self {
         secrets.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
         Self(secrets)
     }
 
-    /// Takes the beginning of a file out of `text`, without secrets. What may be the beginning of one stays there,
-    /// unless the file has `ended`.
+    /// Drains `text` and returns it redacted. Trailing bytes that may begin a secret stay in `text`, unless
+    /// the file has `ended`.
     pub(super) fn masked(&self, text: &mut Vec<u8>, ended: bool) -> Vec<u8> {
         let longest = self.0.first().map_or(1, String::len);
         let sure = if ended { text.len() } else { (text.len() + 1).saturating_sub(longest) };
@@ -74,7 +73,7 @@ impl Secrets {
         masked
     }
 
-    /// Text that may have secrets in it, as this caller may see it.
+    /// Redacts text for this caller's role.
     #[must_use]
     pub fn shown_to(&self, by: &Caller, text: String) -> String {
         if by.role >= Role::Admin {
@@ -91,7 +90,7 @@ fn json(value: &impl Serialize) -> Value {
     serde_json::to_value(value).unwrap_or_default()
 }
 
-/// What stands under a name that is a secret's: parameters of agents, and variables of programs.
+/// Collects the values of agent parameters and variables whose names mark them as secret.
 fn collect(value: &Value, found: &mut BTreeSet<String>) {
     match value {
         Value::Object(entries) => {
@@ -117,7 +116,7 @@ pub fn shown_to(by: &Caller, config: &ClusterConfig) -> ClusterConfig {
     if by.role < Role::Admin { without(config) } else { config.clone() }
 }
 
-/// The same without any secret.
+/// The configuration without secrets.
 #[must_use]
 pub fn without(config: &ClusterConfig) -> ClusterConfig {
     let mut config = config.clone();
@@ -128,14 +127,14 @@ pub fn without(config: &ClusterConfig) -> ClusterConfig {
     config
 }
 
-/// What agents are told.
+/// Redacts the secrets that are passed to agents.
 fn hide_told(config: &mut ClusterConfig) {
     let members = config.groups.values_mut().flat_map(|group| group.resources.values_mut());
     let alone = config.resources.values_mut().map(|definition| &mut definition.resource);
     members.chain(alone).for_each(|resource| resource.kind.hide_secrets());
 }
 
-/// The registry without secrets, for whoever takes a picture of it away.
+/// The registry without secrets, for an exported snapshot.
 #[must_use]
 pub fn hidden(state: &State) -> State {
     let mut state = state.clone();
@@ -161,7 +160,7 @@ pub fn hidden(state: &State) -> State {
     state
 }
 
-/// The same for an object of the registry that is a text already.
+/// Redacts a registry object in JSON form.
 pub fn hide(value: &mut Value) {
     match value {
         Value::Object(entries) => {
@@ -173,7 +172,7 @@ pub fn hide(value: &mut Value) {
                         *secret = Value::String(HIDDEN.to_owned());
                     }
                 } else if name == "digest" && value.as_str().is_some_and(|digest| digest.starts_with('$')) {
-                    // Of a password, which whoever has this could guess.
+                    // A password hash would allow offline guessing.
                     *value = Value::String(HIDDEN.to_owned());
                 } else if name.strip_prefix(PARAMETER).is_some_and(is_secret) {
                     *value = Value::String(HIDDEN.to_owned());

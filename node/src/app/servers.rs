@@ -1,4 +1,4 @@
-//! Servers.
+//! Operations on servers: list, shutdown, standby and resume.
 
 use std::time::Duration;
 
@@ -15,10 +15,10 @@ use super::{
 };
 
 impl App {
-    /// Every configured server, as this one has applied and sees it; and which this one is.
+    /// Every configured server as this one sees it, and this server's name.
     ///
     /// # Errors
-    /// Only when the caller may not.
+    /// Not allowed.
     pub fn server_list(&self, by: &Caller) -> Result<(Vec<ServerStatus>, ServerName), AppError> {
         by.must_be(Role::Viewer)?;
         let node = self.node.status();
@@ -41,8 +41,8 @@ impl App {
         self.propose(by, Command::ServerLeave { server, after }).await
     }
 
-    /// Has a server's groups leave it, and gives it none: for so long, or until that is lifted. It keeps
-    /// its vote. What can run nowhere else stays, and with `force` stops.
+    /// Puts a server on standby, for a time or until it is resumed. Its groups move away, and it keeps its
+    /// vote. A group that can run nowhere else stays, or stops with `force`.
     ///
     /// # Errors
     /// Not allowed, refused, no quorum.
@@ -59,7 +59,7 @@ impl App {
         self.propose_because(by, Command::ServerStandby { server, until, force }, because).await
     }
 
-    /// Gives groups to a server on standby again.
+    /// Ends a server's standby.
     ///
     /// # Errors
     /// Not allowed, refused, no quorum.

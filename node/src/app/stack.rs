@@ -1,4 +1,4 @@
-//! The parts of this server's stack: whether they run, since when, and how often they had to be started again.
+//! The status of this server's components: whether each runs, since when, and its restart count.
 
 use std::time::Duration;
 
@@ -9,35 +9,32 @@ use tasuki_core::{ids::ServerName, time::WallTime};
 use super::{App, AppError, Caller, Role};
 use crate::local_registry::{StackResource, stack};
 
-/// What the guard knows of itself and of the nodes that it starts.
+/// The guard's report on itself and on the nodes that it has started.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Guarded {
-    /// When the guard began.
+    /// The guard's start time.
     pub since: WallTime,
-    /// How many nodes it has started; none where an older one does not say.
+    /// The number of nodes that it has started; 0 if an older guard does not report it.
     pub nodes: u32,
 }
 
-/// One part.
+/// One component.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartStatus {
-    /// Its name.
     pub name: String,
-    /// Who starts it again when it is gone.
+    /// The supervisor that restarts it.
     pub agent: String,
-    /// Whether it runs.
     pub running: bool,
-    /// Since when it is as it is; 0 when that is not known.
+    /// The time of its last state change; 0 if unknown.
     pub since: WallTime,
     /// How long its last start took, milliseconds.
     pub took_ms: u64,
-    /// How often it was started again since its agent began.
+    /// Restarts since its supervisor started.
     pub restarts: u32,
-    /// For people.
     pub description: String,
 }
 
-/// The parts, in the order of their start.
+/// The components, in start order.
 fn parts(guarded: &Guarded, tree: Option<&TreeNode>) -> Vec<PartStatus> {
     let lives = |name: &str| match (name.trim_start_matches("tasuki."), tree) {
         // A node does not outlive its guard.
@@ -66,7 +63,7 @@ fn parts(guarded: &Guarded, tree: Option<&TreeNode>) -> Vec<PartStatus> {
     stack().into_iter().map(part).collect()
 }
 
-/// The same on a server whose node does not run.
+/// The components of a server whose node is not running.
 #[must_use]
 pub fn stopped() -> Vec<PartStatus> {
     let mut parts = parts(&Guarded::default(), None);
@@ -75,10 +72,10 @@ pub fn stopped() -> Vec<PartStatus> {
 }
 
 impl App {
-    /// The parts of the stack of the server that answers, in the order of their start, and its name.
+    /// This server's components in start order, and its name.
     ///
     /// # Errors
-    /// Only when the caller may not.
+    /// Not allowed.
     pub async fn stack_status(&self, by: &Caller) -> Result<(Vec<PartStatus>, ServerName), AppError> {
         by.must_be(Role::Viewer)?;
         let tree = self.node.live_tree().await;

@@ -1,5 +1,5 @@
-//! How the cluster is, as one value: computed from the registry, from what this server believes,
-//! and from this node. `--json` prints exactly this.
+//! The cluster's status, computed from the registry, this server's view of its peers, and this node. `--json`
+//! prints these types.
 
 use std::{sync::Arc, time::Duration};
 
@@ -34,19 +34,18 @@ pub(super) use self::survival::{Stranded, tie_break};
 /// The cluster at a glance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterStatus {
-    /// Its name.
     pub cluster: String,
-    /// Its registry's lineage.
+    /// The cluster ID.
     pub lineage: Option<Lineage>,
     /// The registry revision that this shows.
     pub revision: Revision,
     /// Running, suspended or stopping.
     pub mode: ModeName,
-    /// A quorum has confirmed it; otherwise it may be old.
+    /// A quorum has confirmed this status; otherwise it may be stale.
     pub confirmed: bool,
-    /// The server that answers: paths are as it sees them.
+    /// The server that answers. Paths are shown from its side.
     pub seen_from: ServerName,
-    /// Who leads, when a quorum says so.
+    /// The leader, if confirmed by a quorum.
     pub leader: Option<ServerName>,
     /// The Raft term.
     pub term: Term,
@@ -58,21 +57,21 @@ pub struct ClusterStatus {
     pub groups: Vec<GroupStatus>,
     /// Monitors by name.
     pub monitors: Vec<MonitorStatus>,
-    /// What is unwise as it is, with its code.
+    /// Current warnings, each with its code.
     #[serde(default)]
     pub warnings: Vec<String>,
-    /// The level of the registry.
+    /// The feature level.
     #[serde(default)]
     pub level: Level,
 }
 
-/// The cluster's mode without what follows it.
+/// The cluster's mode, without the action that follows a shutdown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ModeName {
     /// Groups are kept running.
     Running,
-    /// Groups run on, unwatched.
+    /// Maintenance mode: groups run unmanaged.
     Suspended,
     /// Everything stops.
     Stopping,
@@ -91,51 +90,46 @@ impl From<ClusterMode> for ModeName {
 /// One server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServerStatus {
-    /// Its name.
     pub name: ServerName,
-    /// Its number.
     pub number: u32,
-    /// What it does in the cluster.
     #[serde(default)]
     pub kind: MemberKind,
-    /// The registry's word on it.
+    /// Its state in the registry.
     pub state: ServerState,
     /// Why it is down.
     pub because: Option<String>,
     /// Its present or last incarnation.
     pub incarnation: Incarnation,
-    /// It has a vote.
     pub voter: bool,
-    /// It leads.
     pub leader: bool,
-    /// No path to it has been heard on lately.
+    /// No recent heartbeat has arrived from it on any path.
     pub silent: bool,
-    /// It is up and heard, and a path to it is in Caution or Error.
+    /// It is up and reachable, but a path to it is in Caution or Error.
     #[serde(default)]
     pub caution: bool,
-    /// Gossip's word on it; `None` for the server that answers.
+    /// Its gossip state; `None` for the server that answers.
     pub gossip: Option<GossipState>,
-    /// What is left of its lease, milliseconds; only known of the server that answers.
+    /// The remaining lease time, in milliseconds. Known only for the server that answers.
     pub lease_left_ms: Option<u64>,
     /// The paths to it.
     pub paths: Vec<PathStatus>,
     /// The groups it owns.
     pub groups: Vec<GroupName>,
-    /// The version that its program told.
+    /// The software version that it reported.
     #[serde(default)]
     pub version: Option<String>,
-    /// The highest level of the registry that its program told it reads.
+    /// The highest feature level that it reported to support.
     #[serde(default)]
     pub level: Option<Level>,
     /// It is on standby: it keeps its vote, and is given no groups.
     #[serde(default)]
     pub standby: bool,
-    /// Until then; until that is lifted otherwise.
+    /// The end of the standby; `None` means until it is resumed.
     #[serde(default)]
     pub standby_until: Option<WallTime>,
 }
 
-/// The registry's word on a server.
+/// A server's state in the registry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ServerState {
@@ -145,13 +139,13 @@ pub enum ServerState {
     Up,
     /// Hands its groups over and then stops.
     Leaving,
-    /// Gone, or stopped.
+    /// Declared dead, or stopped.
     Down,
     /// A witness that answers.
     Heard,
     /// A witness that does not answer.
     NotHeard,
-    /// A witness to which this server has no heartbeat path: whether it is there, Raft knows.
+    /// A witness to which this server has no heartbeat path. Only Raft knows whether it is up.
     Joined,
 }
 
@@ -181,18 +175,16 @@ impl From<MemberRole> for MemberKind {
 /// One heartbeat path.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PathStatus {
-    /// The network.
     pub network: NetworkName,
-    /// Its state.
     pub state: PathState,
-    /// Round trip of the last answered beat, microseconds.
+    /// The round-trip time of the last acknowledged heartbeat, in microseconds.
     pub latency_us: u64,
-    /// Lost among the last hundred beats.
+    /// The loss among the last hundred heartbeats.
     pub loss_percent: u8,
     /// For how long it has been in this state, milliseconds.
     #[serde(default)]
     pub state_for_ms: u64,
-    /// How irregularly beats come: the mean deviation of the gaps between them, microseconds.
+    /// The mean deviation of the intervals between heartbeats, in microseconds.
     #[serde(default)]
     pub jitter_us: u64,
     /// Why `detect` is too tight for it.
@@ -203,31 +195,29 @@ pub struct PathStatus {
 /// One group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupStatus {
-    /// Its name.
     pub name: GroupName,
-    /// Its state.
     pub state: GroupState,
-    /// Whether it is wanted.
+    /// Its desired state.
     pub target: Target,
-    /// Who owns it.
+    /// Its owner.
     pub server: Option<ServerName>,
     /// Since when it is in this state.
     pub since: WallTime,
-    /// Its present or last ownership.
+    /// The epoch of its current or last ownership.
     pub epoch: Epoch,
-    /// First of its list.
+    /// The first server in its list.
     pub home: Option<ServerName>,
     /// The owner is asked to stop it.
     pub releasing: bool,
-    /// Where it goes next, when somebody chose.
+    /// Its next owner, if one was chosen.
     pub next: Option<ServerName>,
-    /// Why it is where it is, or why nobody owns it.
+    /// The reason for its placement, or for having no owner.
     pub reason: Option<String>,
     /// Its resources by name.
     pub resources: Vec<ResourceStatus>,
-    /// The monitors of its resources; none in the status of the cluster, which has them all.
+    /// The monitors of its resources. Empty in the cluster's status, which lists all monitors itself.
     pub monitors: Vec<MonitorStatus>,
-    /// When its resources failed, as far as that is kept, oldest first.
+    /// The times of its resources' recorded failures, oldest first.
     #[serde(default)]
     pub failed_at: Vec<WallTime>,
 }
@@ -235,26 +225,23 @@ pub struct GroupStatus {
 /// One resource.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ResourceStatus {
-    /// Its name.
     pub name: ResourceName,
     /// Its type, as in the configuration.
     #[serde(rename = "type")]
     pub kind: String,
-    /// Its state.
     pub state: ResourceState,
-    /// What there is to say.
     pub detail: String,
-    /// Since when.
+    /// The time of its last state change.
     pub since: Option<WallTime>,
 }
 
-/// The whole picture. `confirmed` says whether a quorum has just vouched for `state`.
+/// `confirmed` says whether `state` comes from a quorum read.
 #[must_use]
 pub fn cluster(state: &State, view: &View, node: &NodeStatus, confirmed: bool) -> ClusterStatus {
     cluster_after(state, view, node, confirmed.then(Stranded::default).as_ref())
 }
 
-/// The same, for who has looked before. `last` is what was found then; nothing without a quorum.
+/// Like [`cluster`], with a cache of the stranded groups. `last` is `None` without quorum.
 #[must_use]
 pub(super) fn cluster_after(
     state: &State,
@@ -312,15 +299,15 @@ fn one_way(state: &State, view: &View) -> Vec<String> {
     one_way.map(|(server, (network, _))| one_way_sentence(server, network, port)).collect()
 }
 
-/// Voters to which every way is too long for `detect`.
+/// Warnings for voters whose latency on every path is too high for `detect`.
 fn far(state: &State, view: &View) -> Vec<String> {
     let detect = state.timing().map_or(Duration::ZERO, |timing| timing.detect);
     let far = view.peers.iter().filter_map(|(server, peer)| Some((server, peer.far()?)));
     far.map(|(server, (network, far))| far.sentence(server, network, detect)).collect()
 }
 
-/// Who keeps the registry from what others read already. Who has just started and is about to say
-/// what it reads is not named.
+/// A warning that names the members that hold the feature level back. Omits those that have just started and
+/// are about to report.
 fn held_lower(state: &State) -> Option<String> {
     let highest = state.highest_spoken();
     let held = state.below(highest).into_iter().filter_map(|name| {
@@ -411,7 +398,7 @@ fn path_status(
     }
 }
 
-/// How a witness is, which is never up or down: the registry does not know.
+/// A witness's state. The registry does not track whether a witness is up.
 fn witness_state(
     state: &State,
     kind: MemberKind,
@@ -463,7 +450,7 @@ pub fn group(name: &GroupName, entry: &GroupEntry) -> GroupStatus {
             })
             .collect()
     });
-    // What runs although the configuration no longer has it must not be hidden.
+    // Also show running resources that are no longer configured.
     for (resource, said) in report.iter().flat_map(|report| &report.resources) {
         if !resources.iter().any(|known| known.name == *resource) {
             resources.push(ResourceStatus {
@@ -495,7 +482,7 @@ pub fn group(name: &GroupName, entry: &GroupEntry) -> GroupStatus {
     }
 }
 
-/// One group, with what it waits for.
+/// One group, including what it is waiting for.
 #[must_use]
 pub fn group_in(state: &State, name: &GroupName, entry: &GroupEntry) -> GroupStatus {
     let mut plain = group(name, entry);
@@ -513,7 +500,7 @@ pub fn group_in(state: &State, name: &GroupName, entry: &GroupEntry) -> GroupSta
     GroupStatus { reason: waits.or(reason), ..plain }
 }
 
-/// What an operator said of the order for which a group is where it is, or nowhere.
+/// The operator's reason for the request that led to the group's current placement.
 fn operators_words<'a>(state: &'a State, name: &GroupName, entry: &GroupEntry) -> Option<&'a str> {
     let ownership = &entry.ownership.value;
     let vacate = ownership.release.as_ref().or(ownership.vacated.as_ref()).map(|vacate| &vacate.reason);
@@ -530,7 +517,7 @@ fn operators_words<'a>(state: &'a State, name: &GroupName, entry: &GroupEntry) -
     state.history.iter().rev().find(of_this)?.reason.as_deref()
 }
 
-/// What a group needs of the outside and is missing on its owner.
+/// The external requirement of a group that its owner lacks.
 pub(super) fn lack<'a>(
     state: &'a State,
     name: &GroupName,
@@ -547,7 +534,7 @@ pub fn group_with_monitors(state: &State, name: &GroupName, entry: &GroupEntry) 
     GroupStatus { monitors: monitors::of_group(state, name, entry), ..group_in(state, name, entry) }
 }
 
-/// What the present owner has said; an older owner's word does not count.
+/// The current owner's report. Reports from earlier epochs are ignored.
 pub(super) fn current_report(entry: &GroupEntry) -> Option<&GroupReport> {
     let report = &entry.report.as_ref()?.value;
     let ownership = &entry.ownership.value;
@@ -570,16 +557,16 @@ pub(super) fn group_state(entry: &GroupEntry) -> (GroupState, WallTime) {
     };
     let reported_at = entry.report.as_ref().map_or(ownership.at, |item| item.at);
     let since = match report.state {
-        // It has run since its last resource came up, however often its owner reported since.
+        // The group has been online since its last resource started, regardless of later reports.
         GroupState::Online => report.resources.values().map(|r| r.since).max().unwrap_or(reported_at),
         _ => reported_at,
     };
     (report.state, since)
 }
 
-/// Why a group is in Error: the resource matters more than how its owner came by it.
+/// Why a group is in Error. The failed resource takes precedence over the reason for the placement.
 fn failure(state: GroupState, report: Option<&GroupReport>, resources: &[ResourceStatus]) -> Option<String> {
-    // What a monitor finds bad runs on.
+    // A resource that failed a monitor may still be running.
     let found = report.and_then(|report| report.failed.as_ref()).map(|failed| &failed.resource);
     let failed = resources.iter().filter(|_| state == GroupState::Error).find(|resource| {
         matches!(resource.state, ResourceState::OnlineFailure | ResourceState::OfflineFailure)
@@ -593,7 +580,7 @@ fn reason(ownership: &Ownership) -> Option<String> {
     vacate.or(ownership.assigned.as_ref().map(|a| &a.reason)).map(ToString::to_string)
 }
 
-/// Whether a server answers.
+/// Whether a server responds.
 pub(super) fn is_there(server: &ServerStatus) -> bool {
     match server.state {
         ServerState::Up | ServerState::Leaving => !server.silent,

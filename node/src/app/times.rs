@@ -1,5 +1,5 @@
-//! Every time of the cluster with what it means: what follows from `detect`, and the three that have a
-//! name in the reference system.
+//! Lists the cluster's timeouts with their meanings: those derived from `detect`, and three under their
+//! Oracle Clusterware names.
 
 use std::time::Duration;
 
@@ -8,27 +8,24 @@ use tasuki_core::{config::ClusterSettings, timing::Timing};
 
 use super::{App, AppError, Caller, Role};
 
-/// All times.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterTimes {
-    /// In the order of what follows from what.
+    /// In order of derivation.
     pub times: Vec<NamedTime>,
 }
 
-/// One time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NamedTime {
-    /// As in the configuration, or as operators of the reference system know it.
+    /// The name in the configuration, or in Oracle Clusterware.
     pub name: String,
     /// Milliseconds.
     pub ms: u64,
-    /// What follows from `detect` alone, where it can be configured and differs.
+    /// The value derived from `detect`, if the configured one differs.
     pub derived_ms: Option<u64>,
-    /// What it is.
     pub meaning: String,
 }
 
-/// All times of these settings.
+/// Every timeout of these settings.
 #[must_use]
 pub fn times(settings: &ClusterSettings) -> ClusterTimes {
     let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
@@ -41,30 +38,35 @@ pub fn times(settings: &ClusterSettings) -> ClusterTimes {
         meaning: meaning.to_owned(),
     };
     let detect = match timing.automatic {
-        true => "about how long a lost server goes unnoticed; set by the cluster itself",
-        false => "about how long a lost server goes unnoticed",
+        true => "approximate failure detection time; tuned automatically",
+        false => "approximate failure detection time",
     };
     let mut times = vec![row("detect", timing.detect, None, detect)];
     times.extend(
         [
-            ("beat", timing.beat, plain.beat, "between two heartbeats, and two lease requests"),
-            ("path_late", timing.path_late, plain.path_late, "a silent path is Caution"),
-            ("path_lost", timing.path_lost, plain.path_lost, "a silent path is Error"),
-            ("election_min", timing.election_min, plain.election_min, "election time-out, lower end"),
-            ("election_max", timing.election_max, plain.election_max, "election time-out, upper end"),
-            ("lease", timing.lease, plain.lease, "a server goes on so long without a leader's word"),
-            ("guard_budget", timing.guard_budget, plain.guard_budget, "the guard stops everything within it"),
-            ("clock_margin", timing.clock_margin, plain.clock_margin, "two clocks run apart until then"),
-            ("watchdog", timing.watchdog, plain.watchdog, "the watchdogs' time-out; 0 without them"),
+            ("beat", timing.beat, plain.beat, "interval of heartbeats and lease requests"),
+            ("path_late", timing.path_late, plain.path_late, "silence until a path is in Caution"),
+            ("path_lost", timing.path_lost, plain.path_lost, "silence until a path is in Error"),
+            ("election_min", timing.election_min, plain.election_min, "minimum election timeout"),
+            ("election_max", timing.election_max, plain.election_max, "maximum election timeout"),
+            ("lease", timing.lease, plain.lease, "how long a server runs groups without a renewal"),
+            ("guard_budget", timing.guard_budget, plain.guard_budget, "the guard's time to stop everything"),
+            ("clock_margin", timing.clock_margin, plain.clock_margin, "allowance for clock drift"),
+            ("watchdog", timing.watchdog, plain.watchdog, "watchdog timeout; 0 without a watchdog"),
         ]
         .map(|(name, time, derived, meaning)| row(name, time, Some(derived), meaning)),
     );
-    times.push(row("takeover wait", timing.takeover_wait(), None, "from the last grant to \"it is gone\""));
+    times.push(row(
+        "takeover wait",
+        timing.takeover_wait(),
+        None,
+        "from the last lease grant until declared dead",
+    ));
     times.extend(settings.named_times().map(|(name, time)| {
         let meaning = match name {
-            "misscount" => "a server that is not heard for so long is put out: the lease",
-            "disktimeout" => "voting files that do not answer for so long are lost: `disk_timeout`",
-            "reboottime" => "what a server that is put out has to be gone: the budget and a slow watchdog",
+            "misscount" => "silence until a server is evicted: the lease",
+            "disktimeout" => "time until an unresponsive voting file counts as lost: `disk_timeout`",
+            "reboottime" => "time for an evicted server to stop: the guard budget and a slow watchdog",
             _ => "",
         };
         row(name, time, None, meaning)
@@ -73,7 +75,7 @@ pub fn times(settings: &ClusterSettings) -> ClusterTimes {
 }
 
 impl App {
-    /// Every time of the cluster, as this server has applied it.
+    /// Every timeout of the cluster, as applied on this server.
     ///
     /// # Errors
     /// Not allowed, or the registry is empty.

@@ -1,4 +1,4 @@
-//! Resource types as faces show them.
+//! Resource types, as the front ends show them.
 
 use serde::{Deserialize, Serialize};
 use tasuki_core::{
@@ -19,13 +19,10 @@ use super::{
 /// One type.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TypeView {
-    /// Its name.
     pub name: TypeName,
     /// The type that it inherits from; the root has none.
     pub base: Option<TypeName>,
-    /// For people.
     pub comment: String,
-    /// It is part of Tasuki.
     pub built_in: bool,
     /// Its attributes by name, inherited ones too; none in a list of types.
     pub attributes: Vec<AttributeView>,
@@ -36,29 +33,25 @@ pub struct TypeView {
 /// One attribute of a type.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AttributeView {
-    /// Its name.
     pub name: String,
-    /// What its values are, as a word or in words.
+    /// The name or a description of its value type.
     pub kind: String,
     /// Its value where a resource gives none.
     pub default: Option<String>,
     /// A resource must give it.
     pub required: bool,
-    /// The least value.
     pub min: Option<String>,
-    /// The greatest value.
     pub max: Option<String>,
-    /// The type that brought it, or gave it its present default.
+    /// The type that defined it, or set its current default.
     pub from: TypeName,
-    /// For people.
     pub comment: String,
 }
 
 impl App {
-    /// Every type with its base, as this server has applied it.
+    /// Every type with its base, as applied on this server.
     ///
     /// # Errors
-    /// Only when the caller may not.
+    /// Not allowed.
     pub fn type_list(&self, by: &Caller) -> Result<Vec<TypeView>, AppError> {
         by.must_be(Role::Viewer)?;
         let tree = tree_of(&self.applied())?;
@@ -131,7 +124,7 @@ pub(super) fn tree_of(state: &State) -> Result<TypeTree, AppError> {
         state.types.iter().map(|(name, item)| (name.clone(), TypeConfig::clone(&item.value))).collect();
     TypeTree::new(&user).map_err(|errors| {
         let first = errors.first().map_or_else(String::new, ToString::to_string);
-        AppError::Failed(format!("the registry's types do not fit together: {first}"))
+        AppError::Failed(format!("the registry's types are inconsistent: {first}"))
     })
 }
 
@@ -177,7 +170,7 @@ fn value(value: &Value) -> String {
     }
 }
 
-/// A span in the largest unit that leaves nothing over.
+/// Formats a duration in the largest unit that divides it evenly.
 fn span(millis: u64) -> String {
     let units = [(86_400_000, "d"), (3_600_000, "h"), (60_000, "m"), (1000, "s")];
     match units.into_iter().find(|(size, _)| millis > 0 && millis.is_multiple_of(*size)) {

@@ -1,4 +1,4 @@
-//! Which instances an operator means who names a resource: plans without any effect.
+//! Selects the instances that a request on a resource applies to. No side effects.
 
 use tasuki_core::{
     ids::{GroupName, ResourceName, ServerName},
@@ -11,33 +11,29 @@ use tasuki_core::{
 use super::ResourceError;
 use crate::app::{AppError, status::current_report};
 
-/// One instance, as far as the choice needs it.
+/// The state of one instance that the selection needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unit {
     /// Its name: `db#1`.
     pub name: GroupName,
-    /// Its number.
     pub number: u32,
     /// The only server that it may run on.
     pub bound: Option<ServerName>,
-    /// Who runs it.
     pub owner: Option<ServerName>,
     /// The owner is asked to stop it.
     pub releasing: bool,
-    /// It failed where it is, and nothing more is tried.
+    /// It failed on its server, and recovery has given up.
     pub failed: bool,
-    /// Whether it is wanted.
     pub target: Target,
 }
 
 /// An instance that was chosen.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Chosen {
-    /// Which.
     pub unit: GroupName,
-    /// Where to, when it was said.
+    /// The destination, if one was given.
     pub to: Option<ServerName>,
-    /// Where it is.
+    /// Its current server.
     pub from: Option<ServerName>,
     /// The only server that it may run on.
     pub bound: Option<ServerName>,
@@ -78,7 +74,7 @@ impl Unit {
     }
 }
 
-/// Those that do not run; with a server, the one that belongs there, or the first that could.
+/// The stopped instances; with a server, the one that belongs there, or the first free one.
 ///
 /// # Errors
 /// When there is none.
@@ -89,7 +85,7 @@ pub fn to_start(
 ) -> Result<Vec<Chosen>, AppError> {
     let Some(on) = on else {
         let idle: Vec<&Unit> = units.iter().filter(|unit| unit.startable()).collect();
-        // What is being stopped cannot be started yet; the registry says so by name.
+        // An instance that is stopping cannot start yet. Select it, so that the registry gives the reason.
         let busy = units.iter().find(|unit| unit.releasing);
         let meant: Vec<&Unit> = if idle.is_empty() { busy.into_iter().collect() } else { idle };
         if meant.is_empty() {
@@ -130,10 +126,10 @@ pub fn to_stop(
     Ok(meant)
 }
 
-/// The one that runs, or the one that runs on `from`.
+/// The running instance, or the one that runs on `from`.
 ///
 /// # Errors
-/// When there is none or more than one, or it cannot be elsewhere.
+/// When there is none or more than one, or it cannot move.
 pub fn to_relocate(
     resource: &ResourceName,
     units: &[Unit],

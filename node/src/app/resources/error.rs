@@ -1,83 +1,68 @@
-//! What can be wrong with an intention about resources, types or pools, beside what the registry
-//! refuses: the codes from `TSK-1700` on.
+//! Errors of operations on resources, types and pools, other than the registry's refusals: the codes from
+//! `TSK-1700` on.
 
 use tasuki_core::ids::{GroupName, ResourceName, ServerName};
 
 use crate::app::error::Exit;
 
-/// Why an intention about a resource, a type or a pool was not carried out.
+/// The error of an operation on a resource, a type or a pool.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ResourceError {
-    /// No such resource.
-    #[error("no resource is called {name}{}", meant(.nearest))]
+    #[error("there is no resource named {name}{}", meant(.nearest))]
     NoSuchResource {
-        /// As it was asked for.
         name: String,
-        /// What is called nearly so.
+        /// The closest known name.
         nearest: Option<String>,
     },
-    /// No such type.
-    #[error("no resource type is called {name}{}", meant(.nearest))]
+    #[error("there is no resource type named {name}{}", meant(.nearest))]
     NoSuchType {
-        /// As it was asked for.
         name: String,
-        /// What is called nearly so.
+        /// The closest known name.
         nearest: Option<String>,
     },
-    /// No such pool.
-    #[error("no server pool is called {name}{}", meant(.nearest))]
+    #[error("there is no server pool named {name}{}", meant(.nearest))]
     NoSuchPool {
-        /// As it was asked for.
         name: String,
-        /// What is called nearly so.
+        /// The closest known name.
         nearest: Option<String>,
     },
-    /// It is not a resource of its own.
+    /// The resource is not standalone.
     #[error("resource {resource} is a member of group {group}, which starts, stops and moves as one")]
     MemberOf {
-        /// Which.
         resource: ResourceName,
         /// The group to act on.
         group: GroupName,
     },
-    /// All that there is runs.
-    #[error("every instance of {0} that could be meant runs already")]
+    /// Every matching instance is running.
+    #[error("every matching instance of {0} is already running")]
     NothingToStart(ResourceName),
-    /// Nothing of it runs.
-    #[error("no instance of {0} that could be meant runs, or is wanted online")]
+    /// No matching instance is running.
+    #[error("no matching instance of {0} is running or set to run")]
     NothingToStop(ResourceName),
     /// More than one instance could be moved.
     #[error("{resource} runs on {}; one instance moves at a time", listed(.servers))]
     WhichInstance {
-        /// Which resource.
         resource: ResourceName,
         /// Where it runs.
         servers: Vec<ServerName>,
     },
-    /// Nothing of it is, or could be, on that server.
+    /// No instance is on that server, or bound to it.
     #[error("no instance of {resource} is on {server}, or belongs there")]
-    NotOn {
-        /// Which resource.
-        resource: ResourceName,
-        /// Where not.
-        server: ServerName,
-    },
+    NotOn { resource: ResourceName, server: ServerName },
     /// It is on every server, or bound to its servers.
-    #[error("{0} has one instance bound to each of its servers, and none of them can be elsewhere")]
+    #[error("{0} has one instance bound to each of its servers, and none of them can move")]
     Bound(ResourceName),
     /// Types and pools that are part of Tasuki.
-    #[error("{0} is built in: it can be neither changed nor taken out")]
+    #[error("{0} is built in: it cannot be changed or deleted")]
     BuiltIn(String),
-    /// Some instances, but not all.
+    /// The request succeeded for only some instances.
     #[error("{} of {resource} accepted, then {unit} was not: {because}", plural(*.done))]
     Partly {
-        /// Which resource.
         resource: ResourceName,
         /// How many instances were accepted.
         done: usize,
-        /// Which one was not.
+        /// The instance that was refused.
         unit: GroupName,
-        /// Why not.
         because: String,
     },
 }
@@ -113,7 +98,6 @@ impl ResourceError {
         }
     }
 
-    /// How the command line ends.
     #[must_use]
     pub fn exit(&self) -> Exit {
         match self {
@@ -129,7 +113,6 @@ impl ResourceError {
         }
     }
 
-    /// What to do about it.
     #[must_use]
     pub fn remedy(&self) -> &'static str {
         match self {
@@ -141,12 +124,12 @@ impl ResourceError {
             }
             Self::NothingToStart(_) => "nothing to do; `tasuki resource status` shows where it runs",
             Self::NothingToStop(_) => "nothing to do; `tasuki resource status` shows its instances",
-            Self::WhichInstance { .. } => "say --from SERVER",
+            Self::WhichInstance { .. } => "specify --from SERVER",
             Self::NotOn { .. } => "`tasuki resource status NAME` shows where its instances are",
             Self::Bound(_) => "stop it there with `tasuki resource stop NAME --on SERVER`",
-            Self::BuiltIn(_) => "make one of your own with another name",
+            Self::BuiltIn(_) => "define your own under another name",
             Self::Partly { .. } => {
-                "`tasuki resource status NAME` shows how far it is; put right what is said and try again"
+                "`tasuki resource status NAME` shows the state of each instance; fix the reported problem and try again"
             }
         }
     }

@@ -1,4 +1,4 @@
-//! What a resource's programs printed, as the servers keep it that ran them.
+//! Collects a resource's output from the servers that ran it.
 
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
@@ -12,50 +12,47 @@ use tasuki_core::{
 use super::{no_such_resource, view};
 use crate::app::{App, AppError, Caller, Kind, Role, joins::addresses_of, secrets::Secrets, wall_now};
 
-/// So many lines when nobody says how many.
+/// The default number of lines.
 pub const LINES_SHOWN: usize = 100;
-/// The text of one answer: more does not fit into a message.
+/// Keeps a reply within the gRPC message size limit.
 const MOST_BYTES: usize = 2 << 20;
 
-/// What was printed, oldest first.
+/// A resource's output, oldest first.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Printed {
-    /// The last lines.
     pub lines: Vec<PrintedLine>,
     /// What is missing, and why: a sentence each.
     pub notes: Vec<String>,
 }
 
-/// One line that a program printed.
+/// One line of output.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PrintedLine {
     /// When it began.
     pub at: WallTime,
-    /// Where it ran.
     pub server: ServerName,
-    /// What it belongs to: the instance, or the group.
+    /// The instance, or the group.
     pub unit: GroupName,
-    /// As it was printed. Passwords of the configuration are for administrators.
+    /// The configuration's passwords are redacted, except for administrators.
     pub text: String,
 }
 
-/// Which lines are asked for.
+/// A request for a resource's output.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Asked {
-    /// Of which resource.
     pub name: ResourceName,
-    /// What only this server has; of all when not given.
+    /// Only this server's output; all if `None`.
     pub server: Option<ServerName>,
-    /// So many at most.
+    /// The maximum number of lines.
     pub lines: Option<usize>,
-    /// None from before.
+    /// Omit older lines.
     pub since: WallTime,
-    /// What the server that is asked has, and no other.
+    /// Only the called server's output.
     pub here: bool,
 }
 
 impl App {
-    /// The last lines that a resource's programs printed, of every server that may have run them.
+    /// The last lines of a resource's output, from every server that may have run it.
     ///
     /// # Errors
     /// Not allowed, no such resource or server, or the server that was named does not answer.
@@ -87,18 +84,15 @@ impl App {
                     all.lines.extend(printed.lines);
                     all.notes.extend(printed.notes);
                 }
-                Err(error) => all.notes.push(format!("what {server} may have of it is missing: {error}")),
+                Err(error) => all.notes.push(format!("any output on {server} is missing: {error}")),
             }
         }
-        let missing =
-            down.iter().map(|(server, _)| format!("what {server} may have of it is missing: it is down"));
+        let missing = down.iter().map(|(server, _)| format!("any output on {server} is missing: it is down"));
         all.notes.extend(missing);
         if all.lines.is_empty() && view.type_name == SYSTEMD {
-            all.notes.push(
-                "what systemd runs prints into the journal of its server: `journalctl -u UNIT`".to_owned(),
-            );
+            all.notes.push("a systemd service logs to its server's journal: `journalctl -u UNIT`".to_owned());
         }
-        // Each server's are in order; equal times stay so.
+        // The stable sort keeps each server's lines in order.
         all.lines.sort_by_key(|line| line.at);
         Ok(all.shortened(asked.most()))
     }
@@ -126,7 +120,7 @@ impl App {
         for unit in units.into_iter().map(|instance| instance.unit) {
             let printed = resources.printed(&unit, &asked.name, asked.most(), asked.since).await;
             let printed = printed.map_err(|why| {
-                AppError::File(format!("{server} cannot read what {} has printed: {why}", asked.name))
+                AppError::File(format!("{server} cannot read the output of {}: {why}", asked.name))
             })?;
             all.lines.extend(printed.into_iter().map(|(at, text)| PrintedLine {
                 at,
@@ -147,7 +141,7 @@ impl Asked {
 }
 
 impl Printed {
-    /// The last lines of it: so many, and no more than an answer holds.
+    /// Keeps the last `most` lines, or fewer if the reply would be too large.
     fn shortened(mut self, most: usize) -> Self {
         self.lines.drain(..self.lines.len().saturating_sub(most));
         let mut bytes = 0;

@@ -1,4 +1,4 @@
-//! Resources as faces show them: computed from the registry alone. `--json` prints exactly this.
+//! Resources as the front ends show them, computed from the registry alone. `--json` prints these types.
 
 use std::collections::BTreeMap;
 
@@ -19,12 +19,11 @@ use crate::app::status::{current_report, group_state};
 /// One resource with its instances.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ResourceView {
-    /// Its name.
     pub name: ResourceName,
     /// Its type as it was given.
     #[serde(rename = "type")]
     pub type_name: String,
-    /// One on every server, beside the cluster.
+    /// A local resource has one instance on every server.
     pub local: bool,
     /// Whether anything may start it.
     pub enabled: bool,
@@ -34,14 +33,15 @@ pub struct ResourceView {
     pub instances: Vec<InstanceView>,
 }
 
-/// One instance of a resource; of a member of a group, the only one.
+/// One instance of a resource. A member of a group has exactly one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InstanceView {
     /// What is started, stopped and moved: the instance's own unit, or the group it is in.
     pub unit: GroupName,
     /// CARDINALITY_ID.
     pub number: u32,
-    /// Where it is, is being started or stopped; of a local one, where it belongs.
+    /// The server on which it is running, starting or stopping; for a local resource, the server that it is
+    /// bound to.
     pub server: Option<ServerName>,
     /// TARGET.
     pub target: Target,
@@ -51,9 +51,9 @@ pub struct InstanceView {
     pub details: String,
     /// LAST_SERVER.
     pub last_server: Option<ServerName>,
-    /// CREATION_SEED: the revision that made it.
+    /// CREATION_SEED: the revision that created it.
     pub creation_seed: Revision,
-    /// CURRENT_RCOUNT: restarts used up where it is, or was last.
+    /// CURRENT_RCOUNT: restarts used on its current or last server.
     pub current_rcount: u32,
     /// FAILURE_COUNT: failures within its interval; none are counted without one.
     pub failure_count: u32,
@@ -68,23 +68,21 @@ pub struct InstanceView {
 /// When and where an instance failed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failure {
-    /// When.
     pub at: WallTime,
-    /// Where.
     pub server: ServerName,
 }
 
-/// The state of an instance in the four words of a resource's status.
+/// The state of an instance, as in Oracle Clusterware.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "UPPERCASE")]
 pub enum InstanceState {
     /// It runs.
     Online,
-    /// It does not, or not yet, or not any more.
+    /// It is stopped, starting or stopping.
     Offline,
-    /// It runs, but does not give its service.
+    /// It runs, but does not provide its service.
     Intermediate,
-    /// Its server has not said, or nothing is heard of it.
+    /// Its server has not reported, or is unreachable.
     Unknown,
 }
 
@@ -101,8 +99,8 @@ impl InstanceState {
     }
 }
 
-/// Every resource, members of failover groups too: by name, capitals first. `now` says which
-/// failures are within their interval.
+/// Every resource, including members of groups, by name with capitals first. `now` determines which failures
+/// are within their interval.
 #[must_use]
 pub fn all(state: &State, now: WallTime) -> Vec<ResourceView> {
     let mut views: BTreeMap<ResourceName, ResourceView> = BTreeMap::new();
@@ -114,7 +112,7 @@ pub fn all(state: &State, now: WallTime) -> Vec<ResourceView> {
     }
     let mut views: Vec<ResourceView> = views.into_values().collect();
     for view in &mut views {
-        // Numbers of local ones are those of their servers.
+        // A local instance has its server's number.
         view.instances.sort_by_key(|instance| instance.number);
     }
     views
@@ -126,7 +124,7 @@ pub fn one(state: &State, name: &ResourceName, now: WallTime) -> Option<Resource
     all(state, now).into_iter().find(|view| view.name == *name)
 }
 
-/// The resources of a unit: as configured, and what else its owner says that it runs.
+/// The resources of a unit: the configured ones, and any others that its owner reports.
 fn members(entry: &GroupEntry) -> Vec<ResourceName> {
     let mut names: Vec<ResourceName> =
         config_of(entry).into_iter().flat_map(|config| config.resources.keys().cloned()).collect();
@@ -152,7 +150,7 @@ fn heading(state: &State, unit: &GroupName, entry: &GroupEntry, name: &ResourceN
             .type_name
             .as_ref()
             .map_or_else(|| resource.kind.type_name().to_owned(), ToString::to_string),
-        // It was taken out of the configuration and still runs.
+        // It was removed from the configuration, but still runs.
         (None, None) => "(not configured)".to_owned(),
     };
     let of_definition = instance.is_some() || tasuki_core::config::instances::resource_of(unit).is_some();
@@ -219,7 +217,7 @@ fn count(n: usize) -> u32 {
     u32::try_from(n).unwrap_or(u32::MAX)
 }
 
-/// What is known of one resource where it is.
+/// The observed state and location of one resource.
 struct Observed {
     state: InstanceState,
     details: String,
@@ -233,7 +231,7 @@ fn observed(state: &State, entry: &GroupEntry, name: &ResourceName) -> Observed 
     };
     let at =
         |state, details: &str| Observed { state, details: details.to_owned(), server: Some(owner.clone()) };
-    // Until the proof that it is gone, nobody knows what a silent owner still runs.
+    // Until a silent owner is proven dead, its resources' state is unknown.
     if !state.presence(owner).is_some_and(|presence| presence.up) {
         return at(InstanceState::Unknown, "");
     }
@@ -257,7 +255,7 @@ const STARTING: &str = "STARTING";
 const STOPPING: &str = "STOPPING";
 const CLEANING: &str = "CLEANING";
 
-/// The four words, from those of the owner. What it is about to do stands in the details.
+/// Maps the owner's report to an [`InstanceState`]. Transitions are shown in the details.
 fn said_of(said: &ResourceReport, failed: bool, at: impl Fn(InstanceState, &str) -> Observed) -> Observed {
     let detail = said.detail.lines().next().unwrap_or_default();
     match said.state {
@@ -265,7 +263,7 @@ fn said_of(said: &ResourceReport, failed: bool, at: impl Fn(InstanceState, &str)
         ResourceState::Intermediate => at(InstanceState::Intermediate, detail),
         ResourceState::Unknown => at(InstanceState::Unknown, detail),
         ResourceState::OnlinePending => at(InstanceState::Offline, STARTING),
-        // What failed is stopped to clear away what is left of it.
+        // A failed resource is stopped to clean up after it.
         ResourceState::OfflinePending if failed => at(InstanceState::Offline, CLEANING),
         ResourceState::OfflinePending => at(InstanceState::Offline, STOPPING),
         // It may still run: its stop failed.

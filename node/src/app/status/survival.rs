@@ -1,4 +1,4 @@
-//! Whether the loss of one more server would be survived: by the quorum, and by everything that runs.
+//! Computes whether the quorum and all running groups would survive the loss of one more server.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -28,22 +28,21 @@ pub struct Survival {
     pub survives: bool,
     /// Servers with a vote.
     pub voters: u32,
-    /// Those of them that are up and heard.
+    /// Voters that are up and reachable.
     pub voters_up: u32,
     /// How many must be up.
     pub needed: u32,
-    /// Running groups that would run nowhere if the server that has them were lost.
+    /// Running groups that could not fail over if their owner were lost.
     pub stranded: Vec<GroupName>,
-    /// What would let the survivor of two voters go on, if it answers.
+    /// The location of the reachable tie-break that would let one of two voters continue.
     #[serde(default)]
     pub tie_break: Option<String>,
 }
 
-/// How long ago something failed counts as well: what was found is good for so long.
+/// The lifetime of a cached result, which also depends on the age of past failures.
 const FOUND_FOR: Duration = Duration::from_secs(10);
 
-/// The stranded groups as they were found last. For them the loss of each server is played, and whoever looks at a
-/// cluster looks again and again while nothing changes.
+/// Caches the stranded groups. Computing them simulates the loss of each server, and status is polled often.
 #[derive(Debug, Default)]
 pub struct Stranded(Mutex<Option<Found>>);
 
@@ -54,7 +53,7 @@ struct Found {
     groups: Vec<GroupName>,
 }
 
-/// Everything that the answer follows from.
+/// The cache key: every input of the result.
 #[derive(Debug, PartialEq, Eq)]
 struct Circumstances {
     registry: (Option<Lineage>, Revision),
@@ -80,7 +79,7 @@ impl Circumstances {
 }
 
 impl Stranded {
-    /// What `plan --matrix` plays, unless nothing has changed.
+    /// Runs the simulation of `plan --matrix`, unless the cached result is valid.
     fn groups(&self, state: &State, view: &View, node: &NodeStatus) -> Vec<GroupName> {
         let from = Circumstances::of(state, view, node);
         let last = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -109,14 +108,15 @@ pub(super) fn survival(
     let voters = count(servers.iter().filter(|s| s.voter).count());
     let voters_up = count(servers.iter().filter(|s| s.voter).filter(up).count());
     let needed = voters / 2 + 1;
-    // Without a quorum nobody is given anything.
+    // Without quorum, no group can be placed.
     let stranded = last.map_or_else(Vec::new, |last| last.groups(state, view, node));
     let tie_break = tie_break(state, node).filter(|_| voters == 2 && voters_up == 2);
     let survives = confirmed && (voters_up > needed || tie_break.is_some());
     Survival { survives, voters, voters_up, needed, stranded, tie_break }
 }
 
-/// R14: of two voters, the one that is left may go on when the record answers and lets it. Where that is.
+/// The location of the tie-break record, if it is reachable and would let either of two voters continue alone
+/// (R14).
 pub(in crate::app) fn tie_break(state: &State, node: &NodeStatus) -> Option<String> {
     let seen = node.tie_break.as_ref().filter(|seen| seen.problem.is_none() && seen.record.is_some())?;
     let both = state.tie_break.as_ref().is_some_and(|note| matches!(note.value.record.mode, Mode::Pair(..)));
@@ -124,7 +124,7 @@ pub(in crate::app) fn tie_break(state: &State, node: &NodeStatus) -> Option<Stri
 }
 
 impl Survival {
-    /// Whether everything that runs would go on after the loss of any one server.
+    /// Whether everything that runs would survive the loss of any one server.
     #[must_use]
     pub fn keeps_all(&self) -> bool {
         self.survives && self.stranded.is_empty()
