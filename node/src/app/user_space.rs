@@ -1,5 +1,5 @@
-//! `userw`: what the guards do against a hang, as one of the monitors. It comes with the cluster: nobody configures
-//! it, and the guards look by themselves.
+//! `userw`: shows the guards' hang detection as a monitor. It is built in, needs no configuration, and the
+//! guards run it themselves.
 
 use tasuki_core::{
     config::OnHang,
@@ -14,7 +14,7 @@ use super::{
 
 const NAME: &str = "userw";
 
-/// How it is on every server; nothing where a monitor of the operator's own has its name.
+/// Its status on every server; `None` if a configured monitor has the same name.
 pub(super) fn status(state: &State) -> Option<MonitorStatus> {
     let name = MonitorName::new(NAME);
     let on_hang = state.settings.as_ref()?.value.on_hang;
@@ -40,7 +40,7 @@ pub(super) fn status(state: &State) -> Option<MonitorStatus> {
 
 fn on(state: &State, server: &ServerName, on_hang: OnHang) -> MonitorOn {
     let does = match on_hang {
-        OnHang::Stop => "stops all that it runs",
+        OnHang::Stop => "stops all its resources",
         OnHang::Reset => "resets the machine",
     };
     let presence = state.presence(server).filter(|presence| presence.up);
@@ -60,12 +60,11 @@ fn on(state: &State, server: &ServerName, on_hang: OnHang) -> MonitorOn {
     MonitorOn { server: server.clone(), state: found, detail, restarts: 0, failovers: 0 }
 }
 
-/// Nobody can tell guards not to look.
+/// Refuses operations on the built-in monitor, which cannot be controlled.
 pub(super) fn refuse(state: &State, monitor: &MonitorName) -> Result<(), AppError> {
     match monitor.as_str() == NAME && !state.monitors.contains_key(monitor) {
         true => Err(AppError::Invalid(format!(
-            "{NAME} is what the guard of each server does by itself: it cannot be suspended or tried. What follows a \
-             hang says `on_hang` in [cluster]"
+            "{NAME} is built into each server's guard: it cannot be suspended or tested. `on_hang` in [cluster] sets the action after a hang"
         ))),
         false => Ok(()),
     }

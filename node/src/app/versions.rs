@@ -1,4 +1,4 @@
-//! Earlier configurations: how they differ from one another, and the way back to one.
+//! Diffs between configuration revisions, and rollback.
 
 use serde::{Deserialize, Serialize};
 use tasuki_core::{config::ClusterConfig, ids::Revision, registry::State};
@@ -12,20 +12,19 @@ use super::{
     secrets,
 };
 
-/// A way back to an earlier configuration, taken or not.
+/// The result of a rollback, or of its dry run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rollback {
-    /// In which lines it differs from the present one.
+    /// The diff from the current configuration.
     pub diff: String,
-    /// What follows.
+    /// The forecast.
     pub plan: Plan,
-    /// What each server says.
+    /// Each server's result.
     pub push: Push,
 }
 
 impl App {
-    /// The lines in which two configurations differ, as a unified diff; the second is the present one
-    /// when not given.
+    /// A unified diff of two configurations. `to` defaults to the current one.
     ///
     /// # Errors
     /// Not allowed, no quorum, or a configuration that is not kept.
@@ -46,12 +45,11 @@ impl App {
         Ok(difference(&old, &new, &format!("revision {from}"), &name))
     }
 
-    /// Shows the way back to an earlier configuration, and takes it when that is `confirmed`: a new
-    /// revision with the old wishes. What runs, who owns it and what was counted stays (R35).
+    /// Shows the effect of a rollback, and applies it as a new revision if `confirmed`. Runtime state,
+    /// ownership and counters are unchanged (R35).
     ///
     /// # Errors
-    /// Not allowed, no quorum, a configuration that is not kept or that the registry or a server
-    /// refuses now.
+    /// Not allowed, no quorum, a configuration that is not kept or that the registry or a server refuses now.
     pub async fn config_rollback(
         &self,
         by: &Caller,
@@ -86,7 +84,7 @@ fn version(state: &State, revision: Revision) -> Result<ClusterConfig, AppError>
         AppError::Coded {
             code: "TSK-1725".to_owned(),
             message: format!(
-                "no configuration of revision {revision} is kept; those that are came with revisions {}",
+                "the configuration of revision {revision} is not kept; available revisions: {}",
                 kept.join(", ")
             ),
             remedy: "name one of these; `tasuki history` shows who pushed what".to_owned(),

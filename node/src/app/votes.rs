@@ -1,8 +1,8 @@
-//! Voting files: shown, checked on every server, and changed on the running cluster.
+//! Lists voting files, checks them on every server, and changes them online.
 //!
-//! What they hold has to move with the configuration, so they are changed here and not by a push: new
-//! files are made and found by every server first, then the tie-break record moves, then the
-//! configuration names them, and at last the old ones are taken out of use.
+//! Their content must move with the configuration, so a push cannot change them. The order is: create the new
+//! files and verify them on every server, move the tie-break record, update the configuration, and retire the
+//! old files.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -24,36 +24,33 @@ use super::{
     joins::addresses_of,
 };
 
-/// So many files are looked at at once.
+/// The maximum number of files in one check.
 const MOST: usize = 16;
 
 /// One server's block in a voting file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BlockView {
-    /// Which block.
     pub slot: u32,
-    /// Whose.
     pub server: ServerName,
     /// The incarnation that wrote it.
     pub incarnation: Incarnation,
-    /// The how-manieth beat.
+    /// The heartbeat's sequence number.
     pub sequence: u64,
 }
 
-/// One voting file, as one server finds it.
+/// One voting file, as seen by one server.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VoteView {
-    /// Its place in the configuration, from 1; 0 when it is not configured.
+    /// Its position in the configuration, from 1; 0 if it is not configured.
     pub number: u32,
-    /// Who looked.
+    /// The server that checked it.
     pub server: Option<ServerName>,
-    /// Its path.
     pub path: PathBuf,
     /// It can be read, and is a voting file of this cluster.
     pub online: bool,
-    /// Its name; empty when it has none.
+    /// Its id; empty if it has none.
     pub id: String,
-    /// It is there, or can be made there, and nothing stands in it.
+    /// It is empty, or can be created.
     pub blank: bool,
     /// Why it is not online.
     pub problem: String,
@@ -61,54 +58,54 @@ pub struct VoteView {
     pub latency_micros: u64,
     /// How long ago it was last read and written by the synchronisation service.
     pub last_millis: Option<u64>,
-    /// It has not answered for the whole of `disk_timeout`.
+    /// It has not responded for `disk_timeout`.
     pub lost: bool,
-    /// Who beats in it.
+    /// The servers' heartbeat blocks.
     pub blocks: Vec<BlockView>,
 }
 
-/// The voting files of this machine, for the service layer.
+/// Access to the voting files on this machine.
 #[async_trait]
 pub trait Votes: Send + Sync + 'static {
-    /// What is there.
+    /// Inspects a path.
     async fn look(&self, path: &Path) -> VoteView;
-    /// Makes a voting file; its name.
+    /// Formats a voting file and returns its id.
     ///
     /// # Errors
-    /// When it cannot be one, or something stands there and `force` is not said.
+    /// When the path is unusable, or contains data and `force` is not set.
     async fn make(&self, path: &Path, cluster: &str, force: bool) -> Result<String, String>;
-    /// Moves the tie-break record from these files to those.
+    /// Moves the tie-break record from the old files to the new ones.
     ///
     /// # Errors
-    /// When not enough of them answer.
+    /// When too few of them respond.
     async fn settle(&self, old: &[PathBuf], new: &[PathBuf]) -> Result<(), String>;
     /// Takes a file out of use.
     async fn retire(&self, path: &Path);
 }
 
-/// Why the voting files stay as they are.
+/// Why a change of the voting files was refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum VoteError {
-    /// An even number survives no more losses than one less.
+    /// An even number tolerates no more failures than one file fewer.
     #[error("that would leave {0} voting files, an even number")]
     Even(usize),
-    /// It is, or is not, one of them already.
+    /// The file is already configured, or is unknown.
     #[error("{0}")]
     Which(String),
     /// Two servers would have nothing to break a tie.
-    #[error("without {0} the two servers have no tie-break: they stop when they lose each other")]
+    #[error("without {0} the two servers have no tie-break: both stop if they lose contact")]
     LastTieBreak(String),
-    /// A push does not move what the files hold.
-    #[error("the configuration names other voting files than the cluster has ({0})")]
+    /// A push cannot migrate the files' content.
+    #[error("the configuration lists different voting files from the cluster's ({0})")]
     ByPush(String),
     /// It cannot be a voting file, or must not be overwritten.
     #[error("{0}")]
     NotUsable(String),
-    /// The record stays where it is, and so do the files.
+    /// The record could not be moved, so the configuration is unchanged.
     #[error("the tie-break record could not be moved: {0}")]
     NotMoved(String),
-    /// Other servers do not find it.
-    #[error("not every server finds the same file: {0}")]
+    /// Other servers do not see the same file.
+    #[error("not every server sees the same file: {0}")]
     NotShared(String),
 }
 
@@ -116,11 +113,11 @@ impl From<VoteError> for AppError {
     fn from(error: VoteError) -> Self {
         let (code, remedy) = match &error {
             VoteError::Even(_) => {
-                ("TSK-1740", "name one more or one less, or use `tasuki vote replace OLD NEW`")
+                ("TSK-1740", "name one file more or fewer, or use `tasuki vote replace OLD NEW`")
             }
             VoteError::Which(_) => ("TSK-1741", "`tasuki vote list` shows the voting files"),
             VoteError::LastTieBreak(_) => {
-                ("TSK-1742", "add a witness first, or say --yes if both shall stop rather than guess")
+                ("TSK-1742", "add a witness first, or add --yes to accept that both servers stop")
             }
             VoteError::ByPush(_) => (
                 "TSK-1743",
@@ -128,7 +125,7 @@ impl From<VoteError> for AppError {
             ),
             VoteError::NotUsable(_) => (
                 "TSK-1744",
-                "use a blank device or file of at least 1 MiB that is no mirror; --force overwrites what is there",
+                "use a blank device or file of at least 1 MiB that is not mirrored; --force overwrites its content",
             ),
             VoteError::NotMoved(_) => ("TSK-1745", "`tasuki vote check` shows which file does not answer"),
             VoteError::NotShared(_) => {
@@ -155,22 +152,22 @@ struct Change {
 }
 
 impl App {
-    /// The voting files as this server finds them.
+    /// The voting files, as seen by this server.
     ///
     /// # Errors
-    /// Only when the caller may not.
+    /// Not allowed.
     pub async fn vote_list(&self, by: &Caller) -> Result<Vec<VoteView>, AppError> {
         self.vote_check_here(by, &[]).await
     }
 
-    /// The voting files, or others, as this server finds them.
+    /// Checks the given paths, or else the configured voting files, on this server.
     ///
     /// # Errors
-    /// Only when the caller may not.
+    /// Not allowed.
     pub async fn vote_check_here(&self, by: &Caller, paths: &[PathBuf]) -> Result<Vec<VoteView>, AppError> {
         by.must_be(Role::Viewer)?;
         let configured = files_of(&self.applied());
-        // Looking opens a file for writing, as root. A server asks for an administrator who adds one.
+        // A check opens the file for writing, as root. A server asks on behalf of an administrator.
         if !by.is_server() && paths.iter().any(|path| !configured.contains(path)) {
             by.must_be(Role::Admin)?;
         }
@@ -198,7 +195,7 @@ impl App {
             .collect())
     }
 
-    /// The voting files as every server finds them.
+    /// Checks the voting files on every server.
     ///
     /// # Errors
     /// Not allowed.
@@ -222,7 +219,7 @@ impl App {
         Ok(views)
     }
 
-    /// Makes files voting files, and adds them to the configuration.
+    /// Formats voting files, and adds them to the configuration.
     ///
     /// # Errors
     /// Not allowed, an even number, not usable, not shared, no quorum.
@@ -236,7 +233,7 @@ impl App {
         self.change_votes(by, Change { add: paths, force, dry_run, ..Change::default() }).await
     }
 
-    /// Takes voting files out of the configuration.
+    /// Removes voting files from the configuration.
     ///
     /// # Errors
     /// Not allowed, an even number, the last tie-break, no quorum.
@@ -250,7 +247,7 @@ impl App {
         self.change_votes(by, Change { remove: paths, acknowledged, dry_run, ..Change::default() }).await
     }
 
-    /// Puts one voting file in the place of another.
+    /// Replaces one voting file with another.
     ///
     /// # Errors
     /// Not allowed, not usable, not shared, no quorum.
@@ -281,7 +278,7 @@ impl App {
             let found = votes.look(path).await;
             if !found.blank && !change.force {
                 let why =
-                    if found.online { "is a voting file of this cluster already" } else { &found.problem };
+                    if found.online { "is already a voting file of this cluster" } else { &found.problem };
                 return Err(VoteError::NotUsable(describe(path, why)).into());
             }
         }
@@ -308,7 +305,7 @@ impl App {
             && !new.is_empty()
             && let Err(why) = votes.settle(&old, &new).await
         {
-            // Whether it moved is not known: what was made stays, and can be added again.
+            // The record may have moved, so keep the new files. They can be added again.
             return Err(VoteError::NotMoved(why).into());
         }
         let push = self.adopt(by, &state, config, warnings, false, read).await?;
@@ -318,7 +315,7 @@ impl App {
         Ok(push)
     }
 
-    /// Every server that can be asked finds the very files that were made here.
+    /// Verifies that every reachable server sees the files that were created here.
     async fn found_everywhere(
         &self,
         by: &Caller,
@@ -331,14 +328,14 @@ impl App {
         let paths: Vec<PathBuf> = made.keys().cloned().collect();
         let mut wrong = Vec::new();
         for (server, found) in self.ask_votes(by, state, &paths).await {
-            // One that is down finds out when it comes back, and says so then.
+            // A server that is down reports any problem when it returns.
             let up = state.presence(&server).is_some_and(|presence| presence.up);
             match found {
                 Err(why) if up => wrong.push(format!("{server}: {why}")),
                 Err(_) => {}
                 Ok(found) => {
                     for view in found.iter().filter(|view| made.get(&view.path) != Some(&view.id)) {
-                        let other = "is another file there";
+                        let other = "is a different file there";
                         let why = if view.problem.is_empty() { other } else { &view.problem };
                         wrong.push(format!("{server}: {}", describe(&view.path, why)));
                     }
@@ -386,7 +383,7 @@ impl App {
     }
 }
 
-/// Refuses a configuration that names other voting files than there are.
+/// Refuses a configuration that changes the set of voting files.
 pub(super) fn same_files(state: &State, config: &ClusterConfig) -> Result<(), AppError> {
     let set = |files: &[PathBuf]| files.iter().cloned().collect::<BTreeSet<PathBuf>>();
     let now = files_of(state);
@@ -410,13 +407,13 @@ fn changed(old: &[PathBuf], change: &Change) -> Result<Vec<PathBuf>, VoteError> 
     }
     for path in &change.remove {
         let Some(place) = new.iter().position(|file| file == path) else {
-            return Err(VoteError::Which(describe(path, "is no voting file of this cluster")));
+            return Err(VoteError::Which(describe(path, "is not a voting file of this cluster")));
         };
         new.remove(place);
     }
     for path in &change.add {
         if old.contains(path) || new.contains(path) {
-            return Err(VoteError::Which(describe(path, "is named already")));
+            return Err(VoteError::Which(describe(path, "is already listed")));
         }
         new.push(path.clone());
     }
@@ -446,7 +443,7 @@ async fn unmake(votes: &dyn Votes, made: &BTreeMap<PathBuf, String>) {
     }
 }
 
-/// What is said of a path names it already, or not.
+/// Prefixes the path, unless the reason already contains it.
 fn describe(path: &Path, why: &str) -> String {
     let path = path.display().to_string();
     if why.contains(&path) { why.to_owned() } else { format!("{path} {why}") }

@@ -1,4 +1,4 @@
-//! Links to the web manager: good once, for a few minutes, for whoever asked for one.
+//! One-time login links for the web manager, valid for a few minutes.
 
 use std::{
     collections::BTreeMap,
@@ -12,39 +12,37 @@ use tasuki_core::{ids::Fingerprint, time::WallTime};
 
 use super::{App, AppError, Caller, Role, error::Exit, wall_after, wall_now};
 
-/// How long a link is good.
 const GOOD_FOR: Duration = Duration::from_secs(5 * 60);
-/// So many links wait at a time; then the oldest goes.
+/// The maximum number of unused links; the oldest is dropped.
 const MOST: usize = 200;
 
-/// A link, and how the browser knows that it is the right server.
+/// A login link, with the fingerprint that authenticates the server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WebLink {
-    /// To be opened in a browser.
     pub link: String,
-    /// When it ends.
+    /// The expiry time.
     pub until: WallTime,
     /// SHA-256 of the certificate that the browser is shown.
     pub fingerprint: String,
 }
 
-/// Who comes by a link.
+/// The user that a link logs in.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Guest {
-    /// As whom.
     pub by: Caller,
-    /// The key of the certificate by which they asked; `None` for who asked on the server itself.
+    /// The key of the certificate that requested the link; `None` for a request on the local socket.
     pub key: Option<Fingerprint>,
     until: WallTime,
 }
 
-/// Where links lead, and those that nobody has used yet. They go with the node: another server does not know them.
+/// The web manager's URL and the unused links. They are kept in this node's memory, so other servers do not
+/// know them.
 pub struct Door {
     place: String,
     /// It changes with the cluster's keys.
     fingerprint: Box<dyn Fn() -> String + Send + Sync>,
     waiting: Mutex<BTreeMap<String, Guest>>,
-    /// Otherwise only while the configuration gives the web manager an address.
+    /// If false, links are issued only while the configuration gives the web manager an address.
     always: bool,
 }
 
@@ -55,13 +53,15 @@ impl fmt::Debug for Door {
 }
 
 impl Door {
-    /// At this address (`https://192.0.2.1:29003`), where the browser is shown a certificate with this fingerprint.
+    /// `place` is the base URL, such as `https://192.0.2.1:29003`. `fingerprint` returns that of its
+    /// certificate.
     #[must_use]
     pub fn new(place: String, fingerprint: impl Fn() -> String + Send + Sync + 'static) -> Self {
         Self { place, fingerprint: Box::new(fingerprint), waiting: Mutex::default(), always: true }
     }
 
-    /// The same, open `always`, or only while the configuration gives the web manager an address.
+    /// Sets whether links are issued `always`, or only while the configuration gives the web manager an
+    /// address.
     #[must_use]
     pub fn open(self, always: bool) -> Self {
         Self { always, ..self }
@@ -89,27 +89,27 @@ impl Door {
         WebLink { link, until, fingerprint: (self.fingerprint)() }
     }
 
-    /// Whom a link is for; it stays good.
+    /// Looks a link up without consuming it.
     #[must_use]
     pub fn expects(&self, word: &str) -> Option<Guest> {
         self.waiting().get(&kept(word)).cloned()
     }
 
-    /// Lets them in, once.
+    /// Consumes a link.
     #[must_use]
     pub fn let_in(&self, word: &str) -> Option<Guest> {
         self.waiting().remove(&kept(word))
     }
 }
 
-/// As a word is kept: how long a comparison takes says nothing about it.
+/// Links are stored hashed, so that lookup times reveal nothing about them.
 fn kept(word: &str) -> String {
     let digest = ring::digest::digest(&ring::digest::SHA256, word.as_bytes());
     digest.as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 impl App {
-    /// A link with which the caller logs in to the web manager of this server, with the role that they have.
+    /// Issues a login link for this server's web manager, with the caller's role.
     ///
     /// # Errors
     /// Not allowed, or there is no web manager here.
@@ -126,8 +126,7 @@ impl App {
         let door = self.web.as_ref().filter(open).ok_or_else(|| AppError::Coded {
             code: "TSK-1685".to_owned(),
             message: "the web manager is off on this server".to_owned(),
-            remedy: "set TASUKI_WEB=on in /etc/default/tasuki there, and restart its node; or give all servers one \
-                     with [web] in the configuration"
+            remedy: "set TASUKI_WEB=on in /etc/default/tasuki there, and restart its node; or enable it on all servers with [web] in the configuration"
                 .to_owned(),
             exit: Exit::Refused,
         })?;
@@ -148,7 +147,7 @@ mod tests {
         let word = link.link.strip_prefix("https://192.0.2.1:29003/login/").unwrap();
         assert_eq!(word.len(), 32);
         assert!(door.expects("0").is_none() && door.let_in("").is_none());
-        // Whoever looks first, a preview of messages for example, does not use it up.
+        // A prefetch, such as a chat's link preview, does not consume it.
         assert_eq!(door.expects(word).unwrap().by, mei);
         assert_eq!(door.let_in(word).unwrap().by, mei);
         assert!(door.let_in(word).is_none() && door.expects(word).is_none());

@@ -1,5 +1,5 @@
-//! A server backs its registry up by itself, as [`backups`](tasuki_core::registry::backups) says. Whatever goes wrong
-//! with that is told once and disturbs nothing else.
+//! Automatic registry backups, on the schedule in [`backups`](tasuki_core::registry::backups). A failure is
+//! reported once and affects nothing else.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -22,9 +22,9 @@ use tokio::sync::watch;
 use super::{Backup, BackupError, Kind, keep, kept};
 use crate::app::wall_now;
 
-/// The clock may be set, and somebody may make room.
+/// The longest sleep, because the clock may be set or disk space freed.
 const AT_LEAST_EVERY: Duration = Duration::from_secs(10 * 60);
-/// What has to stay free beside a backup: the registry's own log needs it more.
+/// The space that must remain free after a backup, for the registry's log.
 const ROOM: u64 = 64 << 20;
 
 /// Makes backups for as long as the node runs.
@@ -46,7 +46,7 @@ pub async fn keep_making(
         let pause = match looked.await {
             Ok(Ok(next)) => {
                 if told.take().is_some() {
-                    tell("backup-made", "the registry is backed up here again");
+                    tell("backup-made", "registry backups work again on this server");
                 }
                 Duration::from_millis(next.0.saturating_sub(wall_now().0)).min(AT_LEAST_EVERY)
             }
@@ -55,7 +55,7 @@ pub async fn keep_making(
                     let (code, remedy) = (error.code(), error.remedy());
                     tell(
                         "backup-failed",
-                        &format!("{code}: the registry is not backed up here: {error}; {remedy}"),
+                        &format!("{code}: the registry backup failed on this server: {error}; {remedy}"),
                     );
                     told = Some(code);
                 }
@@ -67,7 +67,7 @@ pub async fn keep_making(
     }
 }
 
-/// Makes a backup if one is due, deletes those that are not needed any more, and says when the next one is.
+/// Makes a backup if one is due, prunes old ones, and returns when the next is due.
 pub(super) fn make_due(
     data: &Path,
     server: &ServerName,

@@ -1,4 +1,4 @@
-//! What can be wrong with a backup of the registry.
+//! Errors of registry backups.
 
 use std::{
     io,
@@ -7,38 +7,27 @@ use std::{
 
 use crate::app::{AppError, error::Exit};
 
-/// Why a backup cannot be used, or made.
+/// Why a backup cannot be read or written.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
-    /// It is none, or not whole.
-    #[error("{} is no backup of a registry that can be used: {why}", file.display())]
-    No {
-        /// The file.
-        file: PathBuf,
-        /// What is wrong.
-        why: String,
-    },
-    /// Something else stands where one should be written.
-    #[error("{} is there already, and is no backup of a registry", .0.display())]
+    /// The file is not a backup, or is corrupt.
+    #[error("{} is not a usable registry backup: {why}", file.display())]
+    No { file: PathBuf, why: String },
+    /// The destination is an existing file that is not a backup.
+    #[error("{} already exists, and is not a registry backup", .0.display())]
     Taken(PathBuf),
-    /// There would be too little left for the registry itself.
+    /// Too little space would remain for the registry itself.
     #[error("{} has {free} MiB left, and the backup needs {needs}", folder.display())]
     NoRoom {
-        /// Where.
         folder: PathBuf,
-        /// What is free.
+        /// Free space in MiB.
         free: u64,
-        /// What has to be.
+        /// Required space in MiB.
         needs: u64,
     },
     /// A file that cannot be read or written.
     #[error("{}: {source}", file.display())]
-    File {
-        /// Which.
-        file: PathBuf,
-        /// Why not.
-        source: io::Error,
-    },
+    File { file: PathBuf, source: io::Error },
 }
 
 impl BackupError {
@@ -56,13 +45,12 @@ impl BackupError {
         }
     }
 
-    /// What to do about it.
     #[must_use]
     pub fn remedy(&self) -> &'static str {
         match self {
-            Self::No { .. } => "`tasuki registry backups` shows those that this server has",
+            Self::No { .. } => "`tasuki registry backups` lists this server's backups",
             Self::Taken(_) => "name another file, or remove this one",
-            Self::NoRoom { .. } => "make room there; until then the older backups stay",
+            Self::NoRoom { .. } => "free some space there; the older backups are kept until then",
             Self::File { .. } => "check the name, the permissions and the free space",
         }
     }

@@ -1,8 +1,8 @@
-//! The backups that a server keeps, and how one is written: whole or not at all, and for its owner only.
+//! The backup directory of a server. Backups are written atomically, and only their owner can read them.
 //!
 //! ```text
-//! DATA/backups/auto_20261224_080000.registry       made by itself
-//! DATA/backups/manual_20261224_091512.registry     made by somebody; nobody deletes it
+//! DATA/backups/auto_20261224_080000.registry       automatic
+//! DATA/backups/manual_20261224_091512.registry     manual; never pruned
 //! ```
 
 use std::{
@@ -20,18 +20,15 @@ use crate::local_registry::{digits_of, write_by_way_of};
 
 const ENDING: &str = "registry";
 
-/// Who made a backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Kind {
-    /// The server, by itself.
     Auto,
-    /// Somebody.
     Manual,
 }
 
 impl Kind {
-    /// As its files' names begin.
+    /// The prefix of its file names.
     #[must_use]
     pub fn word(self) -> &'static str {
         match self {
@@ -41,16 +38,13 @@ impl Kind {
     }
 }
 
-/// A backup that is there.
+/// A backup in the directory.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Kept {
-    /// Who made it.
     pub kind: Kind,
-    /// The file.
     pub path: PathBuf,
     /// Its size in bytes.
     pub size: u64,
-    /// Where it comes from.
     #[serde(flatten)]
     pub origin: Origin,
 }
@@ -59,10 +53,10 @@ fn folder(data: &Path) -> PathBuf {
     data.join("backups")
 }
 
-/// The backups of this server, newest first. What is none of them is passed over.
+/// This server's backups, newest first. Other files are ignored.
 ///
 /// # Errors
-/// When their folder cannot be read.
+/// When the directory cannot be read.
 pub fn kept(data: &Path) -> Result<Vec<Kept>, BackupError> {
     let folder = folder(data);
     let entries = match fs::read_dir(&folder) {
@@ -85,7 +79,7 @@ fn one(path: PathBuf) -> Option<Kept> {
     Some(Kept { kind, path, size, origin })
 }
 
-/// Keeps a backup on this server, beside those that it has.
+/// Stores a backup in the directory.
 ///
 /// # Errors
 /// When it cannot be written.
@@ -94,7 +88,7 @@ pub fn keep(data: &Path, kind: Kind, backup: &Backup, written: &[u8]) -> Result<
     let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(&folder);
     made.map_err(|source| BackupError::file(&folder, source))?;
     let mut second = backup.origin.at.0 / 1000;
-    // Two within a second are two.
+    // A second backup within the same second gets the next free name.
     let path = loop {
         let digits = digits_of(WallTime(second * 1000));
         let path = folder.join(format!("{}_{digits}.{ENDING}", kind.word()));
@@ -107,10 +101,10 @@ pub fn keep(data: &Path, kind: Kind, backup: &Backup, written: &[u8]) -> Result<
     Ok(Kept { kind, path, size: written.len() as u64, origin: backup.origin.clone() })
 }
 
-/// Writes a backup where somebody wants it, also over an older one, but over nothing else.
+/// Writes a backup to a given path. Overwrites only an older backup or an empty file.
 ///
 /// # Errors
-/// When something else is there, or it cannot be written.
+/// When another file is there, or it cannot be written.
 pub fn write_to(place: &Path, written: &[u8]) -> Result<(), BackupError> {
     let failed = |source| BackupError::file(place, source);
     let path = std::path::absolute(place).map_err(failed)?;

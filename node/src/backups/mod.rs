@@ -1,13 +1,13 @@
-//! Backups of the cluster registry: everything in it at one revision, in one file that says what it is.
+//! Backups of the cluster registry: its whole content at one revision, in a self-describing file.
 //!
 //! ```text
-//! tasuki-registry-backup sha256:…                      of all that follows
-//! {"format":1,"cluster":"office","revision":812,…}     where it comes from
+//! tasuki-registry-backup sha256:…                      checksum of the rest
+//! {"format":1,"cluster":"office","revision":812,…}     origin
 //! {"lineage":…,"servers":…}                            the registry
 //! ```
 //!
-//! There are passwords in it, as in the registry itself: only its owner may read the file. Every later version reads
-//! it, because it reads the registry's snapshots.
+//! The file contains passwords, so only its owner may read it. Every later version can read it, since it uses
+//! the format of the registry's snapshots.
 
 mod by_itself;
 mod error;
@@ -36,15 +36,14 @@ pub use self::{
 use crate::local_registry::checksum;
 
 const MAGIC: &str = "tasuki-registry-backup";
-/// More than the first two lines ever have.
+/// An upper bound on the length of the first two lines.
 const MOST_HEAD: u64 = 64 << 10;
 
 /// Where a backup comes from.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Origin {
-    /// Of which cluster.
     pub cluster: String,
-    /// Of which history of its registry.
+    /// The cluster ID.
     pub lineage: Lineage,
     /// The last change in it.
     pub revision: Revision,
@@ -52,21 +51,19 @@ pub struct Origin {
     pub at: WallTime,
     /// The server whose copy of the registry it is.
     pub server: ServerName,
-    /// The words that the registry had.
+    /// The registry's feature level.
     pub level: Level,
 }
 
-/// A registry that was kept.
+/// A registry backup in memory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Backup {
-    /// Where it comes from.
     pub origin: Origin,
-    /// All of it.
     pub state: State,
 }
 
 impl Backup {
-    /// Of the registry as a server has it; `None` before there is one.
+    /// Backs up a server's copy of the registry; `None` if that is empty.
     #[must_use]
     pub fn of(state: &State, server: &ServerName, at: WallTime) -> Option<Self> {
         let origin = Origin {
@@ -77,12 +74,12 @@ impl Backup {
             server: server.clone(),
             level: state.level(),
         };
-        // What is on its way, and who is still to be answered, means nothing to anybody later.
+        // Incomplete multi-part changes and cached replies are useless in a backup.
         let state = State { answered: Default::default(), parts: Default::default(), ..state.clone() };
         Some(Self { origin, state })
     }
 
-    /// As it stands in a file.
+    /// Serialises the backup in its file format.
     ///
     /// # Errors
     /// When the registry cannot be written as JSON.
@@ -96,10 +93,10 @@ impl Backup {
         Ok(whole)
     }
 
-    /// Reads one, and whether it is whole.
+    /// Parses a backup and verifies its checksum.
     ///
     /// # Errors
-    /// What is wrong with it, in words.
+    /// A description of the defect.
     pub fn read(bytes: &[u8]) -> Result<Self, String> {
         let (first, body) = cut(bytes).ok_or(NO_BACKUP)?;
         let sum = sum_in(first).ok_or(NO_BACKUP)?;
@@ -112,22 +109,22 @@ impl Backup {
         Ok(Self { origin, state })
     }
 
-    /// Opens a file.
+    /// Reads a backup file.
     ///
     /// # Errors
-    /// When it cannot be read or is no whole backup.
+    /// When it cannot be read, or is not an intact backup.
     pub fn open(file: &Path) -> Result<Self, BackupError> {
         let bytes = fs::read(file).map_err(|source| BackupError::file(file, source))?;
         Self::read(&bytes).map_err(|why| BackupError::No { file: file.to_owned(), why })
     }
 
-    /// The configuration of then.
+    /// The configuration at the time of the backup.
     #[must_use]
     pub fn config(&self) -> Option<ClusterConfig> {
         self.state.config()
     }
 
-    /// The same as a file, in the operator's own words where those were kept.
+    /// The configuration as a file: the operator's text if that was stored.
     #[must_use]
     pub fn text(&self) -> Option<String> {
         let config = self.config()?;
@@ -137,7 +134,7 @@ impl Backup {
     }
 }
 
-const NO_BACKUP: &str = "it does not begin as a backup of a registry does";
+const NO_BACKUP: &str = "it does not begin with a registry backup header";
 
 fn cut(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let end = bytes.iter().position(|byte| *byte == b'\n')?;
@@ -161,7 +158,7 @@ fn origin_in(head: &[u8]) -> Result<Origin, String> {
     Ok(origin)
 }
 
-/// Where a file comes from, without reading all of it: whether it is whole is not known then.
+/// Reads only a file's header, without verifying the checksum.
 fn origin_of(file: &Path) -> Result<Origin, String> {
     let opened = File::open(file).map_err(|error| error.to_string())?;
     let mut lines = BufReader::new(opened.take(MOST_HEAD));

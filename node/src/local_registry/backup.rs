@@ -1,4 +1,4 @@
-//! Backups of the local registry: at install and by hand, never by the clock.
+//! Backups of the local registry. They are made at installation and on request, never on a schedule.
 
 use std::{
     fs, io,
@@ -14,11 +14,9 @@ use super::{LocalError, default_place, place_of, read, write_whole};
 /// One backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Backup {
-    /// Of which server.
     pub host: ServerName,
     /// When, as `YYYY/MM/DD HH:MM:SS`, UTC.
     pub at: String,
-    /// The file.
     pub path: PathBuf,
 }
 
@@ -32,7 +30,7 @@ fn folder(data: &Path, server: &ServerName) -> PathBuf {
     data.join("local").join(server.as_str())
 }
 
-/// Writes a backup. One of the same second is left as it is, and this one gets the next.
+/// Writes a backup. If one with the same timestamp exists, uses the next free second.
 pub(super) fn make(
     data: &Path,
     server: &ServerName,
@@ -67,7 +65,7 @@ pub(crate) fn digits_of(at: WallTime) -> String {
     format!("{day}_{time}")
 }
 
-/// The time in a backup's name; `None` when it is no backup's name.
+/// The time in a backup's file name; `None` for any other name.
 fn time_of(path: &Path) -> Option<String> {
     let name = path.file_name()?.to_str()?;
     let (day, time) = name.strip_prefix("backup_")?.strip_suffix(".olr")?.split_once('_')?;
@@ -82,7 +80,7 @@ fn time_of(path: &Path) -> Option<String> {
 /// This server's backups, newest first.
 ///
 /// # Errors
-/// When their folder cannot be read.
+/// When the directory cannot be read.
 pub fn backups(data: &Path, server: &ServerName) -> Result<Vec<Backup>, LocalError> {
     let folder = folder(data, server);
     let entries = match fs::read_dir(&folder) {
@@ -100,11 +98,10 @@ pub fn backups(data: &Path, server: &ServerName) -> Result<Vec<Backup>, LocalErr
     Ok(all)
 }
 
-/// Puts a backup in the place of the local registry; what is there, damaged as it may be, is kept
-/// beside it. Says where both are.
+/// Restores a backup, and keeps the previous file beside it even if that is corrupt. Returns both paths.
 ///
 /// # Errors
-/// When the node runs, the file is no backup of this server, or it cannot be written.
+/// When the node is running, the file is not a backup of this server, or it cannot be written.
 pub fn restore(
     data: &Path,
     server: &ServerName,

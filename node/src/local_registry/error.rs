@@ -1,4 +1,4 @@
-//! What can be wrong with a local registry.
+//! Errors of the local registry.
 
 use std::{io, path::PathBuf};
 
@@ -7,40 +7,28 @@ use crate::app::{AppError, error::Exit};
 /// Why a local registry cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum LocalError {
-    /// It is not what was written.
+    /// The file is corrupt or missing.
     #[error("the local registry {} is damaged: {why}", place.display())]
     Damaged {
-        /// Where it is.
         place: PathBuf,
-        /// What is wrong.
         why: String,
         /// The newest backup, where there is one.
         newest: Option<PathBuf>,
     },
-    /// Something that there is exactly one of.
+    /// A local registry cannot be added or deleted.
     #[error(
         "a local registry cannot be {0}: each server has exactly one, made when it founds or joins a cluster"
     )]
     ExactlyOne(&'static str),
-    /// Not under a running node.
-    #[error("the node of {} runs", .0.display())]
+    /// A restore requires a stopped node.
+    #[error("the node of {} is running", .0.display())]
     NodeRuns(PathBuf),
-    /// Nothing to restore.
-    #[error("{} is no backup of this server's local registry: {why}", place.display())]
-    NoBackup {
-        /// The file.
-        place: PathBuf,
-        /// What is wrong.
-        why: String,
-    },
+    /// The file to restore is not a valid backup.
+    #[error("{} is not a backup of this server's local registry: {why}", place.display())]
+    NoBackup { place: PathBuf, why: String },
     /// A file that cannot be read or written.
     #[error("{}: {source}", place.display())]
-    Files {
-        /// Which.
-        place: PathBuf,
-        /// Why not.
-        source: io::Error,
-    },
+    Files { place: PathBuf, source: io::Error },
 }
 
 impl LocalError {
@@ -56,22 +44,21 @@ impl LocalError {
         }
     }
 
-    /// What to do about it.
     #[must_use]
     pub fn remedy(&self) -> String {
         match self {
             Self::Damaged { newest: Some(newest), .. } => {
-                format!("`tasuki registry local restore {}` puts the newest backup back", newest.display())
+                format!("`tasuki registry local restore {}` restores the newest backup", newest.display())
             }
             Self::Damaged { newest: None, .. } => {
-                "`tasuki registry local restore FILE` puts a backup back; there is none in its folder".into()
+                "`tasuki registry local restore FILE` restores a backup; there is none in the backup directory".into()
             }
             Self::ExactlyOne(_) => {
                 "nothing to do; `tasuki registry local backup` guards against its loss".into()
             }
             Self::NodeRuns(_) => "stop it (`systemctl stop tasuki`), restore, and start it again".into(),
             Self::NoBackup { .. } => "`tasuki registry local list` shows this server's backups".into(),
-            Self::Files { .. } => "check the permissions of the data folder and the free space".into(),
+            Self::Files { .. } => "check the permissions of the data directory and the free space".into(),
         }
     }
 }

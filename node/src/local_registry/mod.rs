@@ -1,15 +1,14 @@
-//! The local registry: what this server alone keeps of its own stack, that is the definitions of its
-//! parts and a copy of the profile. One file with a checksum, exactly one on a server; its place
-//! stands in a location file.
+//! The local registry, like Oracle's OLR: the definitions of this server's components, and a copy of the
+//! profile. Each server has exactly one, in a checksummed file whose path is in a location file.
 //!
 //! ```text
-//! DATA/olr.loc                                       where it is
+//! DATA/olr.loc                                       the location file
 //! DATA/local/kiki.olr                                the local registry
 //! DATA/local/kiki/backup_20261122_080312.olr         a backup
 //! ```
 //!
-//! It is backed up when the server founds or joins a cluster, and when an operator says so. A damaged
-//! one stops the start: what it says of the stack is not guessed.
+//! It is backed up when the server founds or joins a cluster, and on request. If it is corrupt, the node
+//! refuses to start.
 
 mod backup;
 mod error;
@@ -36,19 +35,17 @@ pub use self::{
 const MAGIC: &str = "tasuki-local-registry";
 const FORMAT: u32 = 1;
 
-/// What it holds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Content {
-    /// Whose it is.
     pub server: ServerName,
-    /// The parts of the stack.
+    /// The server's components.
     pub resources: Vec<StackResource>,
     /// The profile with its signature.
     #[serde(default)]
     pub profile: Option<Value>,
 }
 
-/// The local registry, open.
+/// An open local registry.
 #[derive(Clone, Debug)]
 pub struct LocalRegistry {
     place: PathBuf,
@@ -56,7 +53,7 @@ pub struct LocalRegistry {
 }
 
 impl LocalRegistry {
-    /// Makes the local registry of a server that founds or joins a cluster, and its first backup.
+    /// Creates the local registry of a server that founds or joins a cluster, and its first backup.
     ///
     /// # Errors
     /// When it cannot be written.
@@ -66,7 +63,7 @@ impl LocalRegistry {
         profile: Option<&str>,
         now: WallTime,
     ) -> Result<Self, LocalError> {
-        // The location file may be read from any folder.
+        // The location file must hold absolute paths.
         let io = |source| LocalError::Files { place: data.to_owned(), source };
         let data = &std::path::absolute(data).map_err(io)?;
         let place = default_place(data, server);
@@ -86,10 +83,10 @@ impl LocalRegistry {
         Ok(made)
     }
 
-    /// Opens it. A server that has none yet, not even a location file, gets one.
+    /// Opens the local registry. Creates it if neither it nor a location file exists.
     ///
     /// # Errors
-    /// When it is damaged, missing, somebody else's, or cannot be read.
+    /// When it is corrupt, missing, another server's, or unreadable.
     pub fn open(data: &Path, server: &ServerName, now: WallTime) -> Result<Self, LocalError> {
         let place = match place_of(data, server)? {
             Some(place) => place,
@@ -106,13 +103,11 @@ impl LocalRegistry {
         Ok(Self { place, content })
     }
 
-    /// Where it is.
     #[must_use]
     pub fn place(&self) -> &Path {
         &self.place
     }
 
-    /// What it holds.
     #[must_use]
     pub fn content(&self) -> &Content {
         &self.content
@@ -124,7 +119,7 @@ impl LocalRegistry {
         self.content.profile.as_ref().map(ToString::to_string)
     }
 
-    /// Keeps another profile.
+    /// Stores a new profile.
     ///
     /// # Errors
     /// When it cannot be written.
@@ -137,10 +132,6 @@ impl LocalRegistry {
         self.save()
     }
 
-    /// Makes a backup.
-    ///
-    /// # Errors
-    /// When it cannot be written.
     pub fn backup(&self, data: &Path, now: WallTime) -> Result<Backup, LocalError> {
         backup::make(data, &self.content.server, &written(&self.content), now)
     }
@@ -151,13 +142,13 @@ impl LocalRegistry {
     }
 }
 
-/// The file: a line with the checksum of what follows it.
+/// The file format: a header line with the checksum of the rest.
 fn written(content: &Content) -> Vec<u8> {
     let body = serde_json::to_string_pretty(content).unwrap_or_default() + "\n";
     format!("{MAGIC} {FORMAT} {}\n{body}", checksum(body.as_bytes())).into_bytes()
 }
 
-/// The content of a file, when it is whole.
+/// Parses and verifies a file.
 fn read(bytes: &[u8], server: &ServerName) -> Result<Content, String> {
     let text = std::str::from_utf8(bytes).map_err(|_| "it is not text".to_owned())?;
     let (head, body) = text.split_once('\n').ok_or("its first line is missing")?;
@@ -173,7 +164,7 @@ fn read(bytes: &[u8], server: &ServerName) -> Result<Content, String> {
     }
     let content: Content = serde_json::from_str(body).map_err(|error| error.to_string())?;
     if content.server != *server {
-        return Err(format!("it is that of server {}, not of {server}", content.server));
+        return Err(format!("it belongs to server {}, not to {server}", content.server));
     }
     Ok(content)
 }
@@ -189,7 +180,7 @@ fn damaged(data: &Path, server: &ServerName, place: &Path, why: String) -> Local
     LocalError::Damaged { place: place.to_owned(), why, newest: newest.map(|backup| backup.path) }
 }
 
-/// The file that says where it is.
+/// The file that holds the local registry's path.
 #[must_use]
 pub fn location_file(data: &Path) -> PathBuf {
     data.join("olr.loc")
@@ -199,25 +190,25 @@ fn default_place(data: &Path, server: &ServerName) -> PathBuf {
     data.join("local").join(format!("{server}.olr"))
 }
 
-/// What the location file says; `None` when there is none.
+/// The path in the location file; `None` if there is no such file.
 fn place_of(data: &Path, server: &ServerName) -> Result<Option<PathBuf>, LocalError> {
     let location = location_file(data);
     match fs::read_to_string(&location) {
         Ok(text) => match text.lines().find_map(|line| line.strip_prefix("olrconfig_loc=")) {
             Some(place) if !place.trim().is_empty() => Ok(Some(PathBuf::from(place.trim()))),
-            _ => Err(damaged(data, server, &location, "it does not say olrconfig_loc=PLACE".to_owned())),
+            _ => Err(damaged(data, server, &location, "it has no line olrconfig_loc=PATH".to_owned())),
         },
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(source) => Err(LocalError::Files { place: location, source }),
     }
 }
 
-/// Old content or new content, never half of it, whatever happens in between.
+/// Replaces a file atomically and durably.
 pub(crate) fn write_whole(place: &Path, content: &[u8]) -> io::Result<()> {
     write_by_way_of(&place.with_extension("new"), place, content)
 }
 
-/// The same, with a name for what is not whole yet.
+/// Like [`write_whole`], with a given temporary file.
 pub(crate) fn write_by_way_of(draft: &Path, place: &Path, content: &[u8]) -> io::Result<()> {
     match fs::remove_file(draft) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
@@ -226,7 +217,7 @@ pub(crate) fn write_by_way_of(draft: &Path, place: &Path, content: &[u8]) -> io:
     let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(draft)?;
     let written = file.write_all(content).and_then(|()| file.sync_all());
     if let Err(error) = written.and_then(|()| fs::rename(draft, place)) {
-        // On a full disk the half of it would be missed.
+        // Free the partial file's space, in case the disk is full.
         let _left = fs::remove_file(draft);
         return Err(error);
     }

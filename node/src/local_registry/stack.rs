@@ -1,39 +1,36 @@
-//! The parts of the stack as resources: which agent keeps each of them running, how often its status
-//! is looked at, and whether it starts by itself.
+//! The node's components, described as resources: each one's supervisor, check interval and start policy.
 
 use serde::{Deserialize, Serialize};
 
-/// One part of the stack.
+/// One component.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "UPPERCASE")]
 pub struct StackResource {
-    /// Its name.
     pub name: String,
-    /// What starts it again when it is gone: at once, whatever its interval says.
+    /// The supervisor that restarts it. A restart is immediate, regardless of the check interval.
     pub agent: String,
-    /// Seconds between two looks at its status.
+    /// Seconds between status checks.
     #[serde(rename = "CHECK_INTERVAL")]
     pub check_interval: u32,
     /// `always`, `restore` or `never`.
     #[serde(rename = "AUTO_START")]
     pub auto_start: String,
-    /// For people.
     pub description: String,
 }
 
-/// The parts, in the order of their start.
+/// The components, in start order.
 #[must_use]
 pub fn stack() -> Vec<StackResource> {
     [
-        ("tasuki.guard", "init", 1, "ends everything at the lease's end"),
-        ("tasuki.ohas", "tasuki.guard", 1, "the node: root of all parts below"),
-        ("tasuki.events", "tasuki.ohas", 60, "what happens, for people and programs"),
+        ("tasuki.guard", "init", 1, "stops all resources when the lease expires"),
+        ("tasuki.ohas", "tasuki.guard", 1, "the node: root supervisor of the components below"),
+        ("tasuki.events", "tasuki.ohas", 60, "events and notifications"),
         ("tasuki.registry", "tasuki.ohas", 30, "the cluster registry"),
         ("tasuki.profile", "tasuki.ohas", 60, "this server's copies of the profile"),
-        // As in the reference: of status only. Its failure is noticed at once.
+        // The interval is for status only, as in Oracle Clusterware. A failure is noticed at once.
         ("tasuki.sync", "tasuki.ohas", 30, "heartbeats, votes and the lease"),
         ("tasuki.sync_monitor", "tasuki.ohas", 30, "watches the synchronisation and the groups"),
-        // As the storage service of the reference; restarted volume by volume.
+        // Modelled on Oracle Clusterware's storage service; restarted volume by volume.
         ("tasuki.mirrors", "tasuki.ohas", 1, "the mirrored disks' data paths"),
         ("tasuki.crs", "tasuki.ohas", 30, "groups, resources and monitors"),
     ]

@@ -1,5 +1,5 @@
-//! At a start: the newest valid profile among this server's copies and those of its peers wins, and
-//! only the profile, never the rest of a registry.
+//! At start-up, adopts the newest valid profile among this server's copies and its peers'. Nothing else of a
+//! peer's registry is taken.
 
 use std::path::Path;
 
@@ -8,12 +8,12 @@ use tasuki_core::config::ClusterConfig;
 use super::{ProfileError, SignedProfile, peers};
 use crate::{identity::Identity, local_registry::LocalRegistry};
 
-/// Brings `config`, with which the node starts, up to the newest profile there is, and keeps that
-/// one everywhere on this server. `None` when there is none at all, which is said.
+/// Updates the start-up `config` to the newest profile, and stores that in both local copies. Logs a warning
+/// and returns `None` if there is no profile.
 ///
 /// # Errors
-/// When the newest one says that this server is no member any more, the cluster was recovered without it, or it cannot
-/// be kept.
+/// When the newest profile omits this server, the cluster was recovered without it, or the profile cannot be
+/// stored.
 pub async fn adopt(
     data: &Path,
     identity: &Identity,
@@ -31,7 +31,7 @@ pub async fn adopt(
             Err(error) => tracing::warn!("{}: {error}; {}", error.code(), error.remedy()),
         }
     }
-    // Where the others are says the newest that is known here.
+    // Use the newest local profile to find the peers.
     if let Some((known, _)) = &newest {
         known.profile().apply_to(config);
     }
@@ -41,7 +41,7 @@ pub async fn adopt(
     let Some((signed, from)) = newest else {
         tracing::warn!(
             "TSK-1770: there is no profile: traffic between the servers may use the public network; it is \
-             written as soon as this server follows its cluster"
+             written as soon as this server has caught up with its cluster"
         );
         return Ok(None);
     };
@@ -77,7 +77,7 @@ pub async fn adopt(
     Ok(Some(signed))
 }
 
-/// Among equal ones the first stays.
+/// On a tie, the first copy wins.
 fn newer(newest: &mut Option<(SignedProfile, String)>, copy: SignedProfile, from: &str) {
     let known = newest.as_ref().map(|(known, _)| known.profile().sequence);
     if known.is_none_or(|known| copy.profile().sequence > known) {

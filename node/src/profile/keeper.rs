@@ -1,4 +1,4 @@
-//! Keeps both copies of the profile on this server, for the actor that follows the registry.
+//! Stores both local copies of the profile, for the actor that follows the registry.
 
 use std::{
     path::PathBuf,
@@ -12,7 +12,7 @@ use tasuki_core::config::profile::Profile;
 use super::{ProfileError, SignedProfile};
 use crate::{identity::Identity, local_registry::LocalRegistry};
 
-/// The file and the local registry.
+/// Writes the profile file and the local registry.
 pub struct FileKeeper {
     shelf: Arc<Shelf>,
 }
@@ -26,7 +26,7 @@ struct Shelf {
 }
 
 impl FileKeeper {
-    /// Keeps what was adopted at the start, and what comes later.
+    /// `adopted` is the profile that was chosen at start-up.
     #[must_use]
     pub fn new(
         data: PathBuf,

@@ -1,5 +1,5 @@
-//! The profile on this server: signed by the cluster's authority, kept in a file of its own and in
-//! the local registry, and brought up to date before the node binds a port.
+//! This server's profile: the bootstrap configuration, signed by the cluster's certificate authority. It is
+//! stored in its own file and in the local registry, and updated before the node binds a port.
 
 mod adopt;
 mod keeper;
@@ -21,31 +21,23 @@ use crate::{
     local_registry::{LocalError, write_whole},
 };
 
-/// How a server answers that belongs to the cluster as it was recovered, to one that was given up.
+/// The code with which a recovered cluster refuses a server that was left out of the recovery.
 const GIVEN_UP: &str = "TSK-1121";
 
 /// A profile that cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum ProfileError {
-    /// It cannot be trusted.
+    /// It failed verification.
     #[error("the profile in {place} cannot be trusted: {why}")]
-    Untrusted {
-        /// Where it is.
-        place: String,
-        /// What is wrong.
-        why: String,
-    },
-    /// The newest one has no place for this server.
+    Untrusted { place: String, why: String },
+    /// The newest profile omits this server.
     #[error(
-        "server {server} is no member of cluster {cluster} any more: profile {sequence}, which {from} has, is \
-         without it"
+        "server {server} is no longer a member of cluster {cluster}: profile {sequence}, from {from}, does not list it"
     )]
     Removed {
-        /// This server.
         server: String,
-        /// Of which cluster.
         cluster: String,
-        /// The number of the profile.
+        /// The profile's sequence number.
         sequence: u64,
         /// Where it was found.
         from: String,
@@ -53,25 +45,19 @@ pub enum ProfileError {
     /// The cluster was recovered without this server.
     #[error("{from} says: {why}")]
     GivenUp {
-        /// Who says so.
+        /// The server that refused this one.
         from: String,
-        /// Its words.
+        /// Its message.
         why: String,
-        /// What to do.
         remedy: String,
     },
     /// A file that cannot be read or written.
     #[error("{}: {source}", place.display())]
-    Files {
-        /// Which.
-        place: PathBuf,
-        /// Why not.
-        source: io::Error,
-    },
-    /// The authority's key cannot be used.
+    Files { place: PathBuf, source: io::Error },
+    /// The certificate authority's key cannot be used.
     #[error(transparent)]
     Identity(#[from] IdentityError),
-    /// The local registry cannot keep it.
+    /// The local registry cannot store it.
     #[error(transparent)]
     Local(#[from] LocalError),
 }
@@ -90,19 +76,18 @@ impl ProfileError {
         }
     }
 
-    /// What to do about it.
     #[must_use]
     pub fn remedy(&self) -> String {
         match self {
             Self::Untrusted { .. } => {
-                "a running node writes the present one again; `tasuki profile verify` shows every copy".into()
+                "a running node rewrites the current profile; `tasuki profile verify` shows every copy".into()
             }
             Self::Removed { server, .. } => format!(
-                "to bring it back: `tasuki server add {server} …` on a member, then move this data folder aside \
+                "to bring it back: `tasuki server add {server} …` on a member, then move this data directory aside \
                  and join with the command that is printed"
             ),
             Self::GivenUp { remedy, .. } => remedy.clone(),
-            Self::Files { .. } => "check the permissions of the data folder and the free space".into(),
+            Self::Files { .. } => "check the permissions of the data directory and the free space".into(),
             Self::Identity(error) => error.remedy(),
             Self::Local(error) => error.remedy(),
         }
@@ -120,27 +105,27 @@ impl From<ProfileError> for AppError {
     }
 }
 
-/// A profile with the proof that the cluster made it.
+/// A profile with the cluster's signature.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SignedProfile {
     profile: Profile,
     envelope: Envelope,
 }
 
-/// As it is kept and sent. The signature is over the compact form of `profile`, with the keys of
-/// every object in order: so a later version may add keys that this one does not know.
+/// The stored and transmitted form. The signature covers `profile` as compact JSON with sorted keys, so a
+/// later version may add keys that this one does not know.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Envelope {
     #[serde(default)]
     format: Format,
-    /// The server that signed it, for people.
+    /// The signing server; informational.
     signed_by: String,
     signature: String,
     profile: Value,
 }
 
 impl SignedProfile {
-    /// Signs a profile in the name of the cluster.
+    /// Signs a profile with the certificate authority's key.
     ///
     /// # Errors
     /// When the authority's key cannot be used.
@@ -158,10 +143,10 @@ impl SignedProfile {
         })
     }
 
-    /// Checks what was kept or sent. `place` is said in errors.
+    /// Verifies a stored or received profile. `place` names its source in errors.
     ///
     /// # Errors
-    /// When it is not a profile of this cluster with a signature that fits.
+    /// When it is not a profile of this cluster with a valid signature.
     pub fn check(identity: &Identity, text: &str, place: &str) -> Result<Self, ProfileError> {
         let untrusted = |why: String| ProfileError::Untrusted { place: place.to_owned(), why };
         let envelope: Envelope = serde_json::from_str(text)
@@ -170,12 +155,14 @@ impl SignedProfile {
         let profile: Profile = serde_json::from_value(envelope.profile.clone())
             .map_err(|error| untrusted(format!("another version of Tasuki wrote it ({error})")))?;
         if profile.lineage != *identity.lineage() {
-            return Err(untrusted(format!("it is of another registry, of lineage {}", profile.lineage)));
+            return Err(untrusted(format!(
+                "it belongs to another registry, with cluster ID {}",
+                profile.lineage
+            )));
         }
         Ok(Self { profile, envelope })
     }
 
-    /// What it says.
     #[must_use]
     pub fn profile(&self) -> &Profile {
         &self.profile
@@ -187,17 +174,17 @@ impl SignedProfile {
         &self.envelope.signed_by
     }
 
-    /// As it is kept and sent.
+    /// The stored and transmitted form.
     #[must_use]
     pub fn text(&self) -> String {
-        // A value that came from JSON goes back into it.
+        // Serialising a JSON value cannot fail.
         serde_json::to_string_pretty(&self.envelope).unwrap_or_default() + "\n"
     }
 
-    /// Reads the copy in the data folder; `None` when there is none.
+    /// Reads the copy in the data directory; `None` if there is none.
     ///
     /// # Errors
-    /// When it cannot be read or trusted.
+    /// When it cannot be read or verified.
     pub fn load(identity: &Identity, data: &Path) -> Result<Option<Self>, ProfileError> {
         let place = profile_file(data);
         match fs::read_to_string(&place) {
@@ -207,7 +194,7 @@ impl SignedProfile {
         }
     }
 
-    /// Writes the copy in the data folder.
+    /// Writes the copy in the data directory.
     ///
     /// # Errors
     /// When it cannot be written.
@@ -217,7 +204,7 @@ impl SignedProfile {
     }
 }
 
-/// Where the profile is kept.
+/// The path of the profile file.
 #[must_use]
 pub fn profile_file(data: &Path) -> PathBuf {
     data.join("profile.json")
