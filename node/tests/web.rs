@@ -161,7 +161,7 @@ async fn every_page_says_who_answers_and_none_is_for_strangers() {
         let (status, text) = server.get(path, &cookie).await;
         assert_eq!(status, StatusCode::OK, "{path}: {text}");
         let revision = server.app.applied().revision;
-        for must in ["Answered by <strong>kiki</strong>", "a majority confirms it", "mei (viewer)"] {
+        for must in ["Answered by <strong>kiki</strong>", "confirmed by a quorum", "mei (viewer)"] {
             assert!(text.contains(must), "{path} lacks {must:?}: {text}");
         }
         assert!(text.contains(&format!("revision {revision}")), "{path}");
@@ -252,7 +252,10 @@ async fn a_plan_comes_before_its_deed_and_is_shown_again_when_it_has_changed() {
     server.app.group_move(&root, "web".into(), Some("lala".into()), false, String::new()).await.unwrap();
     let before = server.app.applied().revision;
     let (status, _, again) = server.post("/do", &cookie, &form(stop, &plan)).await;
-    assert!(status == StatusCode::CONFLICT && again.contains("This has changed since you looked"), "{again}");
+    assert!(
+        status == StatusCode::CONFLICT && again.contains("The plan has changed since it was shown"),
+        "{again}"
+    );
     assert_eq!(server.app.applied().revision, before, "nothing was done");
     // What is shown now can be done.
     let to = "do=move&group=web&to=kiki";
@@ -275,7 +278,7 @@ async fn monitors_are_suspended_for_a_while_and_look_again() {
     let (_, page) = server.get("/monitors", &cookie).await;
     assert!(page.contains("Suspend ping") && !page.contains("Suspend userw"), "{page}");
     let (_, plan) = server.get("/plan?do=monitor-suspend&monitor=app-watch&for=2h", &cookie).await;
-    assert!(plan.contains("What gets less safe") && plan.contains("A failure of app that only"), "{plan}");
+    assert!(plan.contains("<h2>Risks</h2>") && plan.contains("A failure of app that only"), "{plan}");
     assert!(plan.contains("aria-current=\"true\">2 hours</a>"), "{plan}");
     let suspended = || server.app.applied().monitors[&"ping".into()].suspended.clone();
     let to = server
@@ -305,7 +308,8 @@ async fn a_resource_says_how_it_is_and_its_instances_are_started_and_stopped() {
         assert!(member.contains(must), "{must}: {member}");
     }
     let (_, page) = server.get("/resource/db", &cookie).await;
-    for must in ["Stop db on lala", "Move db on kiki", "Stop all db", "Forget them db#1", "cardinality"] {
+    for must in ["Stop db on lala", "Move db on kiki", "Stop all db", "Reset fail counts db#1", "cardinality"]
+    {
         assert!(page.contains(must), "{must}: {page}");
     }
     let to = server.agree(&cookie, "do=reset&group=db%231", "tasuki group reset 'db#1'").await;
@@ -342,7 +346,7 @@ async fn losses_are_supposed_and_nothing_happens() {
     let cookie = server.log_in("mei", Role::Viewer, None).await;
     let before = server.app.applied().revision;
     let (_, each) = server.get("/whatif", &cookie).await;
-    assert!(each.contains("If one thing is lost") && each.contains("name=\"off.lala\""), "{each}");
+    assert!(each.contains("Single failures") && each.contains("name=\"off.lala\""), "{each}");
     let (_, one) = server.get("/whatif?off.lala=on", &cookie).await;
     assert!(one.contains("Without lala") && one.contains("name=\"off.lala\" checked"), "{one}");
     let (status, _) = server.get("/whatif?off.nobody=on", &cookie).await;
@@ -462,7 +466,7 @@ async fn a_password_lets_one_person_in_until_it_is_another_one() {
     let (_, page) = lala.get("/group/web", "").await;
     assert!(page.contains("type=\"password\"") && page.contains("value=\"/group/web\""), "{page}");
     let (status, _, text) = lala.post("/login", "", &form("a sash over one shoulder")).await;
-    assert!(status == StatusCode::FORBIDDEN && text.contains("obody of this name"), "{text}");
+    assert!(status == StatusCode::FORBIDDEN && text.contains("rong name or password"), "{text}");
     let (status, answer, text) = lala.post("/login", "", &form(right)).await;
     assert_eq!(status, StatusCode::SEE_OTHER, "{text}");
     assert_eq!(answer.headers()["location"], "/group/web");
@@ -484,7 +488,7 @@ async fn a_password_lets_one_person_in_until_it_is_another_one() {
 
     kiki.app.web_withdraw(&root, "mei".into()).await.unwrap();
     let (status, text) = lala.get("/", &cookie).await;
-    assert!(status == StatusCode::UNAUTHORIZED && text.contains("taken back"), "{text}");
+    assert!(status == StatusCode::UNAUTHORIZED && text.contains("changed or withdrawn"), "{text}");
     assert!(!text.contains("type=\"password\""));
 }
 
@@ -540,7 +544,7 @@ async fn without_a_majority_the_page_says_so_and_changes_nothing() {
     let server = Server::with(data, identity, node);
     let cookie = server.log_in("aoi", Role::Operator, None).await;
     let (status, text) = server.get("/", &cookie).await;
-    assert!(status == StatusCode::OK && text.contains("no majority confirms it"), "{text}");
+    assert!(status == StatusCode::OK && text.contains("· no quorum"), "{text}");
     assert!(text.contains("class=\"unconfirmed\""), "{text}");
     let (status, _, text) = server.post("/do", &cookie, "do=stop&group=web&plan=x").await;
     assert!(status != StatusCode::SEE_OTHER, "{text}");

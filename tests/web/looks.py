@@ -70,7 +70,7 @@ def look_at_pages(browser, cookie, base, paths, folder):
         for path in paths:
             answer = page.goto(base + path)
             assert answer.status == 200, f"{path}: {answer.status}"
-            expect(page.locator("#top")).to_contain_text("a majority confirms it")
+            expect(page.locator("#top")).to_contain_text("confirmed by a quorum")
             fits(page, f"{path} ({name})")
             shown = path.strip("/").replace("/", "-").replace("?", "-") or "now"
             page.screenshot(path=folder / f"{shown}-{name}.png", full_page=True)
@@ -102,7 +102,7 @@ def log_in(page, link):
     open_soon(page, link)
     expect(page.get_by_role("button", name="Log in")).to_be_focused()
     page.keyboard.press("Enter")
-    expect(page.get_by_role("heading", name="Now")).to_be_visible()
+    expect(page.get_by_role("heading", name="Overview")).to_be_visible()
 
 
 def cookie_of(context):

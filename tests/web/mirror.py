@@ -34,10 +34,10 @@ def main():
         paths.append(f"/plan?do=mirror-verify&disk={disk}")
         look_at_pages(browser, cookie_of(context), base, paths, folder)
 
-        agrees(page, "Compare md", f"tasuki mirror verify {disk}")
+        agrees(page, "Verify md", f"tasuki mirror verify {disk}")
         expect(page.locator("#sides")).to_contain_text("no difference", timeout=SOON)
         say("the copies were compared")
-        agrees(page, "Copy all again", f"tasuki mirror rebuild {disk}")
+        agrees(page, "Full resync", f"tasuki mirror rebuild {disk}")
         expect(page.get_by_text("SyncTarget").or_(page.get_by_text("Inconsistent")).first).to_be_visible(timeout=SOON)
         page.screenshot(path=folder / "copying.png", full_page=True)
         expect(sides.get_by_text("UpToDate")).to_have_count(2, timeout=SOON)

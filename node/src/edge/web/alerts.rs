@@ -1,4 +1,4 @@
-//! `/alerts`: what operators should know, of all servers; the filter is in the address, so that it can be passed on.
+//! `/alerts`: the alerts of all servers. The filter is in the URL, so that a link to it can be shared.
 
 use maud::{Markup, html};
 use tasuki_core::registry::alerts::{Alert, Severity};
@@ -12,7 +12,6 @@ use crate::{
     cli::history::since,
 };
 
-/// The alerts that the page shows.
 const SHOWN: usize = 200;
 
 pub fn page(seen: &Seen<'_>, fields: &Fields) -> Result<Page, AppError> {
@@ -43,8 +42,8 @@ pub fn page(seen: &Seen<'_>, fields: &Fields) -> Result<Page, AppError> {
             } }
             label { "Since" input name="since" value=(field("since")) placeholder="12h, or 2026-11-22 23:00"; }
             label { "Until" input name="until" value=(field("until")) placeholder="2026-11-23 01:00 (UTC)"; }
-            label { "With" input name="text" value=(field("text")) placeholder="text or code"; }
-            label { input type="checkbox" name="unseen" value="yes" checked[fields.contains_key("unseen")]; " Not seen yet" }
+            label { "Contains" input name="text" value=(field("text")) placeholder="text or code"; }
+            label { input type="checkbox" name="unseen" value="yes" checked[fields.contains_key("unseen")]; " Unacknowledged" }
             button { "Show" }
             a href="/alerts" { "All" }
         }
@@ -65,21 +64,21 @@ fn table(alerts: &[Alert], may_act: bool) -> Markup {
             @if may_act && !unseen.is_empty() {
                 form method="post" action="/seen" {
                     input type="hidden" name="ids" value=(unseen.join(" "));
-                    button { "I have seen these" }
+                    button { "Acknowledge these alerts" }
                 }
             }
             table.cards {
                 thead { tr {
-                    @for word in ["When", "Level", "Server", "What", "Page", "Seen by"] { th scope="col" { (word) } }
+                    @for word in ["Time", "Level", "Server", "Message", "Code", "Acknowledged by"] { th scope="col" { (word) } }
                 } }
                 tbody { @for alert in alerts.iter().rev() {
                     tr {
-                        td data-label="When" { a href={ "/events?until=" (alert.at) } { (at(alert.at)) } }
+                        td data-label="Time" { a href={ "/events?until=" (alert.at) } { (at(alert.at)) } }
                         td data-label="Level" { (level(alert)) }
                         td data-label="Server" { (alert.server) }
-                        td data-label="What" { (alert.text) }
-                        td data-label="Page" { (alert.code) }
-                        td data-label="Seen by" { @if let Some(seen) = &alert.seen { (seen.by) } }
+                        td data-label="Message" { (alert.text) }
+                        td data-label="Code" { (alert.code) }
+                        td data-label="Acknowledged by" { @if let Some(seen) = &alert.seen { (seen.by) } }
                     }
                 } }
             }
@@ -89,7 +88,7 @@ fn table(alerts: &[Alert], may_act: bool) -> Markup {
 
 fn level(alert: &Alert) -> Markup {
     let look = match alert.severity {
-        _ if alert.over => return Look::Good.says("over"),
+        _ if alert.over => return Look::Good.says("resolved"),
         Severity::Info => Look::Off,
         Severity::Warning => Look::Caution,
         Severity::Error => Look::Bad,

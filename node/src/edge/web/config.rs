@@ -1,4 +1,4 @@
-//! `/config`: the configuration, as a file.
+//! `/config`: the active configuration file.
 
 use maud::html;
 
@@ -8,7 +8,7 @@ use crate::app::AppError;
 pub async fn page(seen: &Seen<'_>) -> Result<Page, AppError> {
     let shown = seen.app.config_show(seen.by).await?;
     let content = html! {
-        p { a.act href="/config/build" { "Change it step by step" } " " a href="/history" { "Earlier ones, and the way back" } }
+        p { a.act href="/config/build" { "Edit step by step" } " " a href="/history" { "History and rollback" } }
         p { "Or, on a server:" }
         pre tabindex="0" { code { "tasuki config show > cluster.toml\n$EDITOR cluster.toml\ntasuki config push cluster.toml --dry-run\ntasuki config push cluster.toml" } }
         pre #file tabindex="0" { (shown.text) }

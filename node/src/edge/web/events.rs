@@ -1,4 +1,4 @@
-//! `/events`: what changed, when, by whom and why, the newest first.
+//! `/events`: the history of changes with time, author and reason, newest first.
 
 use maud::{Markup, html};
 use tasuki_core::{
@@ -15,7 +15,6 @@ use crate::{
     cli::{history::since, render::words},
 };
 
-/// The changes that the page shows.
 const SHOWN: usize = 200;
 
 pub fn page(seen: &Seen<'_>, fields: &Fields) -> Result<Page, AppError> {
@@ -38,15 +37,15 @@ pub fn page(seen: &Seen<'_>, fields: &Fields) -> Result<Page, AppError> {
     Ok(Page::new("Events", parts))
 }
 
-/// The newest so many changes about a name, or about all, in words for people.
+/// The newest `most` changes that concern `about` (all if it is empty), worded for display.
 pub fn changes(seen: &Seen<'_>, about: &str, most: usize) -> Result<Vec<Change>, AppError> {
-    // What is only on its way is left out, and not counted.
+    // Transitional states are filtered out, so fetch more than needed.
     let mut changes = told(&seen.app.history(seen.by, about, Some(2 * most))?);
     changes.drain(..changes.len().saturating_sub(most));
     Ok(changes)
 }
 
-/// The last changes that there had been at some time, the whole second included.
+/// The last changes up to `until`, including that whole second.
 fn changes_until(seen: &Seen<'_>, about: &str, until: WallTime) -> Result<Vec<Change>, AppError> {
     let mut changes = seen.app.history(seen.by, about, Some(HISTORY_LIMIT))?;
     changes.retain(|change| change.at.0 < until.0 + 1000);
@@ -55,7 +54,7 @@ fn changes_until(seen: &Seen<'_>, about: &str, until: WallTime) -> Result<Vec<Ch
     Ok(changes)
 }
 
-/// The same changes in words for people.
+/// Drops transitional states and words the rest for display.
 pub fn told(changes: &[Change]) -> Vec<Change> {
     let changes: Vec<Change> = changes.iter().filter(|change| !words::is_passing(change)).cloned().collect();
     words::changes(&changes)
@@ -63,17 +62,17 @@ pub fn told(changes: &[Change]) -> Vec<Change> {
 
 pub fn table(changes: &[Change]) -> Markup {
     html! {
-        @if changes.is_empty() { p { "Nothing has changed." } }
+        @if changes.is_empty() { p { "No events." } }
         @else {
             table.cards {
                 thead { tr {
-                    @for word in ["When", "What", "Because", "By", "Revision"] { th scope="col" { (word) } }
+                    @for word in ["Time", "Event", "Reason", "By", "Revision"] { th scope="col" { (word) } }
                 } }
                 tbody { @for change in changes.iter().rev() {
                     tr {
-                        td data-label="When" { (at(change.at)) }
-                        td data-label="What" { (change.what) }
-                        td data-label="Because" { (change.reason.as_deref().unwrap_or_default()) }
+                        td data-label="Time" { (at(change.at)) }
+                        td data-label="Event" { (change.what) }
+                        td data-label="Reason" { (change.reason.as_deref().unwrap_or_default()) }
                         td data-label="By" { (change.author) }
                         td data-label="Revision" { (change.revision) }
                     }

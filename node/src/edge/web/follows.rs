@@ -1,4 +1,4 @@
-//! What would follow, as tables and steps: below a plan, and of what is only supposed.
+//! Renders a forecast as a table and a list of steps, for confirmation pages and `/whatif`.
 
 use maud::{Markup, html};
 use tasuki_core::{ids::ServerName, placement::forecast::Interruption};
@@ -6,7 +6,6 @@ use tasuki_core::{ids::ServerName, placement::forecast::Interruption};
 use super::page::{Look, group_link};
 use crate::app::plan::Plan;
 
-/// What would happen, in order.
 pub fn steps(plan: &Plan) -> Markup {
     html! {
         @if !plan.steps.is_empty() {
@@ -20,27 +19,27 @@ pub fn steps(plan: &Plan) -> Markup {
     }
 }
 
-/// What becomes of each group.
+/// The effect on each group.
 pub fn outcome(plan: &Plan) -> Markup {
     html! {
-        @if plan.interruptions.is_empty() { p { "No group is touched." } }
+        @if plan.interruptions.is_empty() { p { "No group is affected." } }
         @else {
             table.cards {
                 thead { tr {
-                    @for word in ["Group", "From", "To", "Away for"] { th scope="col" { (word) } }
+                    @for word in ["Group", "From", "To", "Downtime"] { th scope="col" { (word) } }
                 } }
                 tbody { @for one in &plan.interruptions {
                     tr {
                         th scope="row" { (group_link(&one.group)) }
                         td data-label="From" { (place(one.from.as_ref())) }
                         td data-label="To" { (place(one.to.as_ref())) }
-                        td data-label="Away for" { (away(one)) }
+                        td data-label="Downtime" { (away(one)) }
                     }
                 } }
             }
         }
         @if !plan.down.is_empty() {
-            p { (Look::Bad.says("Wanted, and not running in the end:")) " "
+            p { (Look::Bad.says("Should run, but would stay offline:")) " "
                 @for group in &plan.down { (group_link(group)) " " } }
         }
         @if !plan.settled { p { (Look::Bad.says(&plan.ending)) } }
@@ -57,6 +56,6 @@ fn away(one: &Interruption) -> Markup {
         (_, None) => Look::Off.says("until it is started again"),
         (false, Some(_)) => Look::Good.says("it starts"),
         (true, Some(ms)) if one.unknown.is_empty() => Look::Going.says(format!("about {}", seconds(ms))),
-        (true, Some(_)) => Look::Going.says("a while: this was never measured"),
+        (true, Some(_)) => Look::Going.says("unknown (never measured)"),
     }
 }

@@ -1,4 +1,4 @@
-//! `/group/NAME`: why a group is where it is, and why it is nowhere else.
+//! `/group/NAME`: a group's state, its resources, and the reasons for its placement.
 
 use std::collections::BTreeSet;
 
@@ -34,7 +34,7 @@ pub fn page(seen: &Seen<'_>, name: &str) -> Result<Page, AppError> {
         Part { id: "resources", content: resources(seen, &group) },
         Part {
             id: "lately",
-            content: html! { h2 { "Lately" } (events::table(&events::told(&why.history))) },
+            content: html! { h2 { "Recent events" } (events::table(&events::told(&why.history))) },
         },
     ];
     Ok(Page::new(format!("Group {name}"), parts))
@@ -59,7 +59,7 @@ fn because(seen: &Seen<'_>, why: &Explanation) -> Markup {
             h2 { "Why not elsewhere" }
             table.cards {
                 thead { tr {
-                    th scope="col" { "Server" } th scope="col" { "Could take it" } th scope="col" { "Because" }
+                    th scope="col" { "Server" } th scope="col" { "Eligible" } th scope="col" { "Reason" }
                     @if seen.may_act() { th scope="col" { "Actions" } }
                 } }
                 tbody { @for other in &why.not_there { (not_there(seen, &why.group, other)) } }
@@ -73,11 +73,11 @@ fn because(seen: &Seen<'_>, why: &Explanation) -> Markup {
     }
 }
 
-/// A link to the plan that forgets the failures of a group or of an instance.
+/// A link to the action that resets the fail counts of a group or an instance.
 pub fn forget(seen: &Seen<'_>, group: &GroupName) -> Markup {
     html! {
         @if seen.may_act() {
-            p { (deed("Forget them", group.as_str(), &[("do", "reset"), ("group", group.as_str())])) }
+            p { (deed("Reset fail counts", group.as_str(), &[("do", "reset"), ("group", group.as_str())])) }
         }
     }
 }
@@ -88,8 +88,8 @@ fn not_there(seen: &Seen<'_>, group: &GroupStatus, other: &NotThere) -> Markup {
     html! {
         tr {
             th scope="row" { (server_link(&other.server)) }
-            td data-label="Could take it" { (look.says(word)) }
-            td data-label="Because" {
+            td data-label="Eligible" { (look.says(word)) }
+            td data-label="Reason" {
                 @for sentence in &other.because { div { (words::explained(sentence)) } }
             }
             @if seen.may_act() {
@@ -101,7 +101,7 @@ fn not_there(seen: &Seen<'_>, group: &GroupStatus, other: &NotThere) -> Markup {
     }
 }
 
-/// Its resources as they start, with what each of them waits for.
+/// The group's resources in start order, with their dependencies.
 fn resources(seen: &Seen<'_>, group: &GroupStatus) -> Markup {
     let state = seen.app.applied();
     let config = state.groups.get(&group.name).and_then(|entry| entry.config.as_ref());
@@ -110,7 +110,7 @@ fn resources(seen: &Seen<'_>, group: &GroupStatus) -> Markup {
         order.iter().flat_map(|order| order.needs(name)).map(ToString::to_string).collect()
     };
     html! {
-        h2 { "Resources, in the order in which they start" }
+        h2 { "Resources in start order" }
         table.cards {
             thead { tr {
                 @for word in ["Resource", "Type", "State", "Starts after", "Detail"] { th scope="col" { (word) } }
@@ -132,7 +132,7 @@ fn resources(seen: &Seen<'_>, group: &GroupStatus) -> Markup {
     }
 }
 
-/// What needs nothing first.
+/// Sorts resources topologically.
 fn in_order<'a>(resources: &'a [ResourceStatus], order: Option<&Order>) -> Vec<&'a ResourceStatus> {
     let Some(order) = order else { return resources.iter().collect() };
     let mut left: Vec<&ResourceStatus> = resources.iter().collect();
@@ -141,7 +141,7 @@ fn in_order<'a>(resources: &'a [ResourceStatus], order: Option<&Order>) -> Vec<&
         let ready = |one: &&ResourceStatus| order.needs(&one.name).all(|need| names.contains(need));
         let (next, rest): (Vec<_>, Vec<_>) = left.iter().copied().partition(ready);
         if next.is_empty() {
-            sorted.extend(rest); // a circle, which no configuration has
+            sorted.extend(rest); // a cycle, which validation rejects
             break;
         }
         names.extend(next.iter().map(|one| one.name.clone()));

@@ -1,4 +1,4 @@
-//! `/history`: the configurations that the cluster had, what each changed, and the way back.
+//! `/history`: earlier configurations, their diffs, and rollback.
 
 use maud::html;
 use tasuki_core::ids::Revision;
@@ -22,7 +22,7 @@ pub async fn page(seen: &Seen<'_>, fields: &Fields) -> Result<Page, AppError> {
     let all = html! {
         table.cards {
             thead { tr {
-                @for word in ["Revision", "When", "By"] { th scope="col" { (word) } }
+                @for word in ["Revision", "Time", "By"] { th scope="col" { (word) } }
                 @if seen.by.role >= Role::Admin { th scope="col" { "Actions" } }
             } }
             tbody { @for (number, version) in kept.iter().enumerate() {
@@ -30,12 +30,12 @@ pub async fn page(seen: &Seen<'_>, fields: &Fields) -> Result<Page, AppError> {
                 tr {
                     th scope="row" {
                         a href={ "/history?revision=" (revision) } aria-current=[(asked == Some(version.revision)).then_some("true")] { (revision) }
-                        @if number == 0 { " in force" }
+                        @if number == 0 { " active" }
                     }
-                    td data-label="When" { (at(version.at)) }
+                    td data-label="Time" { (at(version.at)) }
                     td data-label="By" { (version.author) }
                     @if seen.by.role >= Role::Admin {
-                        td { @if number > 0 { (deed("Go back to", &revision, &[("do", "rollback"), ("version", &revision)])) } }
+                        td { @if number > 0 { (deed("Roll back to", &revision, &[("do", "rollback"), ("version", &revision)])) } }
                     }
                 }
             } }
@@ -43,14 +43,14 @@ pub async fn page(seen: &Seen<'_>, fields: &Fields) -> Result<Page, AppError> {
     };
     let difference = html! {
         @if let Some(asked) = asked {
-            h2 { "What revision " (asked) " changed" }
+            h2 { "Changes in revision " (asked) }
             @match &changed {
-                None => p { "Nothing is kept from before it." },
-                Some(changed) if changed.is_empty() => p { "Words for people at most." },
+                None => p { "No earlier revision is stored." },
+                Some(changed) if changed.is_empty() => p { "No changes, except perhaps in comments." },
                 Some(changed) => pre.difference tabindex="0" { (changed) },
             }
         }
     };
     let parts = vec![Part { id: "all", content: all }, Part { id: "difference", content: difference }];
-    Ok(Page::new("Earlier configurations", parts))
+    Ok(Page::new("Configuration history", parts))
 }

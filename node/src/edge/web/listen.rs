@@ -1,4 +1,4 @@
-//! The port of the web manager: TLS, and places for those who connect.
+//! The web manager's listeners: TLS, timeouts and connection limits.
 
 use std::{
     collections::BTreeMap,
@@ -30,17 +30,17 @@ use crate::edge::{
     places::{Guest, Places, Room},
 };
 
-/// Whoever connects is through with TLS, and with the head of a request, within this time.
+/// The timeout for the TLS handshake, for request headers, and for HTTP/2 keep-alives.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// Whoever takes nothing of an answer for so long is gone.
+/// A client that reads nothing for this long is disconnected.
 const READS_WITHIN: Duration = Duration::from_secs(30);
-/// Between two looks for a new address of this server.
+/// The interval between checks for new addresses of this server.
 const AGAIN: Duration = Duration::from_secs(5);
-/// As many requests of one connection at a time.
+/// The most concurrent requests on one connection.
 const AT_ONCE: u32 = 64;
 
-/// Listens at every address that this server is to answer at, also at those that come later, until `shutdown` says so. A
-/// port in use is a line in the log: no group waits for a page.
+/// Listens on all of the web manager's addresses, including ones added later, until `shutdown` is cancelled.
+/// A port in use is only logged: no group depends on the web manager.
 pub async fn serve(web: Web, tls: Arc<ServerConfig>, shutdown: CancellationToken) {
     let places = Places::new(Room::default());
     let mut registry = web.app().watch();
@@ -53,7 +53,7 @@ pub async fn serve(web: Web, tls: Arc<ServerConfig>, shutdown: CancellationToken
         open.retain(|socket, ends| {
             let stays = wanted.contains(socket);
             if !stays {
-                tracing::info!("the web manager is no longer at https://{socket}");
+                tracing::info!("the web manager no longer listens at https://{socket}");
                 ends.cancel();
             }
             stays
@@ -73,7 +73,7 @@ pub async fn serve(web: Web, tls: Arc<ServerConfig>, shutdown: CancellationToken
                     open.insert(socket, ends);
                 }
                 Err(error) if !said.contains(&socket) => {
-                    tracing::error!("{error}; the web manager is not there");
+                    tracing::error!("{error}; the web manager is unavailable at this address");
                     said.push(socket);
                 }
                 Err(_) => {}
@@ -101,7 +101,7 @@ async fn accept(
 ) {
     let incoming = TcpListenerStream::new(listener).map(|accepted| {
         accepted.inspect(|stream| {
-            // Not every system has it; the places are a limit in any case.
+            // Best effort: the connection limit applies in any case.
             let _ = SockRef::from(stream).set_tcp_user_timeout(Some(READS_WITHIN));
             let _ = stream.set_nodelay(true);
         })
@@ -109,7 +109,7 @@ async fn accept(
     let mut guests = Box::pin(places.guests(incoming));
     while let Some(guest) = guests.next().await {
         let Ok(guest) = guest else { continue };
-        // A handshake that takes its time keeps nobody else waiting.
+        // A slow handshake must not block other clients.
         let asks = connection(web.clone(), guest, places.clone(), TlsAcceptor::from(tls.clone()));
         tokio::spawn(until(ends.clone(), asks));
     }
@@ -139,15 +139,15 @@ async fn connection(web: Web, guest: Guest, places: Places, tls: TlsAcceptor) {
         .keep_alive_timeout(PATIENCE)
         .max_concurrent_streams(AT_ONCE);
     let mut serving = pin!(builder.serve_connection(TokioIo::new(stream), answering));
-    // However it ends, nobody is there to hear why.
+    // A connection error has no recipient.
     if timeout(stays, serving.as_mut()).await.is_err() {
-        // A page that is open goes on, and the browser connects again for the next.
+        // Open requests finish, and the browser reconnects for the next.
         serving.as_mut().graceful_shutdown();
         let _ = serving.await;
     }
 }
 
-/// As it stands in an address of a page.
+/// The base URL for an address and port.
 pub fn place(address: IpAddr, port: u16) -> String {
     format!("https://{}", SocketAddr::new(address, port))
 }

@@ -1,5 +1,5 @@
 "use strict";
-// The page has times in UTC. Who looks reads them in their own zone, with how far that is from UTC, and the others on hover.
+// Shows the page's UTC times in the browser's zone, with the offset. UTC appears on hover.
 function localise(times) {
   for (const time of times) {
     const at = new Date(time.dateTime), ahead = -at.getTimezoneOffset();
@@ -11,7 +11,7 @@ function localise(times) {
 }
 localise(document.querySelectorAll("time"));
 
-// Keeps an open page fresh. Without it every page is whole all the same, and as old as it is loaded.
+// Live updates. Without this script a page is complete, but does not change after loading.
 (() => {
   const live = document.getElementById("live");
   if (!live) return;
@@ -20,8 +20,8 @@ localise(document.querySelectorAll("time"));
   const floats = "floats" in live.dataset;
   const page = location.pathname + location.search;
   const back = location.pathname === "/do" ? "/" : page;
-  const QUIET = 2500; // a server that is there is heard every second
-  const FLOATS_WITHIN = 3500; // an address that moves to another server is waited for
+  const QUIET = 2500; // ms; a live server sends a keep-alive every second
+  const FLOATS_WITHIN = 3500; // ms to wait for a floating address to move
   let source, pass = "", heard = Date.now(), opened = 0, broken = false, seeking = false, wanted;
 
   function hear() {
@@ -37,7 +37,7 @@ localise(document.querySelectorAll("time"));
     lost.textContent = words;
   }
 
-  // The first line has the element's id and the version of what it is to hold.
+  // The first line holds the element's id and the version of its content.
   function put(data) {
     const end = data.indexOf("\n");
     const [id, version] = data.slice(0, end).split(" ");
@@ -47,8 +47,8 @@ localise(document.querySelectorAll("time"));
     const focus = reachable().indexOf(document.activeElement);
     const unfolded = () => [...element.querySelectorAll("details")];
     const open = unfolded().map((details) => details.open);
-    delete element.dataset.long; // only the first picture does without its end
-    element.innerHTML = data.slice(end + 1); // made and escaped by the server
+    delete element.dataset.long; // only the first paint skips off-screen content
+    element.innerHTML = data.slice(end + 1); // rendered and escaped by the server
     element.dataset.v = version;
     localise(element.querySelectorAll("time"));
     const now = unfolded();
@@ -70,7 +70,7 @@ localise(document.querySelectorAll("time"));
     source.onerror = () => {
       source.close();
       broken = true;
-      miss("The server is gone. What you see is old; trying to reach one.");
+      miss("Connection lost. This page is stale; reconnecting.");
     };
   }
 
@@ -80,7 +80,7 @@ localise(document.querySelectorAll("time"));
     return place;
   }
 
-  // The session goes with the page: this server has vouched for it.
+  // Moves the session to another server, with the token that this one signed.
   function goOn(place) {
     const form = document.createElement("form");
     form.method = "post";
@@ -104,18 +104,18 @@ localise(document.querySelectorAll("time"));
       if (place !== "") goOn(place);
       else if (wanted) location.assign(wanted);
       else open();
-    } catch { /* nobody yet */ }
+    } catch { /* no server answers yet */ }
     seeking = false;
   }
 
   setInterval(() => {
     if (document.hidden) return;
     const quiet = Date.now() - heard;
-    if (quiet > QUIET) miss(`No answer for ${Math.round(quiet / 1000)} s. What you see is old; trying to reach a server.`);
+    if (quiet > QUIET) miss(`No answer for ${Math.round(quiet / 1000)} s. This page is stale; reconnecting.`);
     if (broken || (quiet > QUIET && Date.now() - opened > QUIET)) seek(quiet);
   }, 500);
 
-  // Who clicks while nobody answers gets there with the next server; nothing is sent to one that may be gone.
+  // While disconnected, a click is deferred until a server is reached, and no form is sent.
   document.addEventListener("click", (event) => {
     const link = event.target.closest("a[href^='/']");
     if (!link || lost.hidden || event.ctrlKey || event.metaKey) return;
@@ -125,10 +125,10 @@ localise(document.querySelectorAll("time"));
   document.addEventListener("submit", (event) => {
     if (lost.hidden || event.target.method === "dialog") return;
     event.preventDefault();
-    miss("No server answers: nothing was sent. Trying to reach one.");
+    miss("No server is reachable, so nothing was sent. Reconnecting.");
   });
 
-  // One stream a browser: only the page that is looked at has one.
+  // Only the visible tab keeps a stream open.
   document.addEventListener("visibilitychange", () => {
     if (document.hidden) {
       source?.close();
@@ -137,11 +137,11 @@ localise(document.querySelectorAll("time"));
       open();
     }
   });
-  // The server and the browser have more urgent things to do until the page is seen.
+  // Opens the stream after the first paint, so as not to delay it.
   requestAnimationFrame(() => setTimeout(open, 50));
 })();
 
-// Keys that lead to pages and along tables; none of them does anything. The list of them says how they are switched off.
+// Keyboard shortcuts, for navigation only. Their dialog can disable them.
 (() => {
   const pages = [...document.querySelectorAll("header nav a[data-key]")];
   const button = document.getElementById("keys-list");

@@ -1,5 +1,5 @@
-//! `/live`: what changes on a page, as it changes. Finished pieces by the id of their element, and every second a word
-//! by which the page knows that somebody is there: a browser does not notice by itself that a server is gone.
+//! `/live`: server-sent events that update an open page. They carry rendered parts by element id, and a
+//! keep-alive every second, because a browser does not detect a dead server by itself.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -25,20 +25,20 @@ use super::{
     sessions::Session,
 };
 
-/// A page is looked at again after this, also where the registry stays as it is: networks change without it.
+/// The page is rendered again at this interval even without a registry change, since link states are not in
+/// the registry.
 const LOOK: Duration = Duration::from_secs(2);
-/// So often the page hears that somebody is there, also while a look takes its time.
+/// The keep-alive interval, independent of how long rendering takes.
 const HERE: Duration = Duration::from_secs(1);
-/// Changes that come together are sent together.
+/// Changes within this time are sent as one batch.
 const GATHER: Duration = Duration::from_millis(150);
-/// How often a page gets another pass to other servers.
+/// How often a page gets a new token for moving its session to another server.
 const PASS_EVERY: Duration = Duration::from_secs(30);
 
-/// What is followed, and what the page has.
+/// The state of one page's stream, with the versions already sent.
 struct Follower {
     web: Web,
     session: Session,
-    /// The path of the page, and what stands behind its `?`.
     path: String,
     query: String,
     registry: watch::Receiver<Arc<State>>,
@@ -49,14 +49,14 @@ struct Follower {
     over: bool,
 }
 
-/// By this a page knows whether it has a piece already.
+/// A hash that tells the page whether it already has a part.
 pub fn version(content: &str) -> u64 {
     let mut hasher = DefaultHasher::new();
     content.hash(&mut hasher);
     hasher.finish()
 }
 
-/// One event of the stream.
+/// Formats one server-sent event.
 fn event(kind: &str, data: &str) -> Bytes {
     let mut text = format!("event: {kind}\n");
     for line in data.split(['\n', '\r']) {
@@ -68,7 +68,7 @@ fn event(kind: &str, data: &str) -> Bytes {
     text.into()
 }
 
-/// The stream for one page. Whoever does not read it keeps nothing waiting here but this.
+/// The stream for one page. A client that stops reading blocks only its own stream.
 pub fn follow(web: Web, session: Session, page: &str) -> Body {
     let (path, query) = page.split_once('?').unwrap_or((page, ""));
     let follower = Follower {
@@ -106,7 +106,7 @@ pub fn follow(web: Web, session: Session, page: &str) -> Body {
 impl Follower {
     async fn look(&mut self) {
         if self.begun {
-            // A registry that has ended goes with the node.
+            // The registry's channel closes only when the node stops.
             if let Ok(Ok(())) = timeout(LOOK, self.registry.changed()).await {
                 sleep(GATHER).await;
             }
@@ -120,7 +120,7 @@ impl Follower {
         }
         let by = self.session.caller();
         let Ok((seen, page)) = self.web.page(&by, &self.path, &self.query, true).await else {
-            // What the page is about is no more; loaded again, it says so.
+            // The page's subject is gone; a reload shows the error.
             self.ready.push_back(event("over", ""));
             self.over = true;
             return;

@@ -1,11 +1,12 @@
-//! Pages for who has not logged in, or comes from another server.
+//! The login pages, and the landing page for a session that moves from another server.
 
 use maud::{Markup, html};
 
 use super::page::frame;
 use crate::app::web::Guest;
 
-/// Where to get a link; `why` somebody has to. With a form where there are passwords.
+/// The login page: how to get a link, and a password form if any passwords are set. `why` is the reason that
+/// a login is needed.
 pub fn without(why: Option<&str>, path: &str, has_passwords: bool) -> Markup {
     frame(
         "Log in · Tasuki",
@@ -13,7 +14,7 @@ pub fn without(why: Option<&str>, path: &str, has_passwords: bool) -> Markup {
             main.narrow {
                 h1 { "Log in" }
                 @if let Some(why) = why { p role="alert" { (capital(why)) "." } }
-                p { "Say this on a server of the cluster, or with your certificate, and open the link that it prints:" }
+                p { "Run this on a server of the cluster, or remotely with your certificate, and open the link that it prints:" }
                 p { code { "tasuki web login" } }
                 @if has_passwords {
                     h2 { "Or with your password" }
@@ -26,14 +27,14 @@ pub fn without(why: Option<&str>, path: &str, has_passwords: bool) -> Markup {
                         button.go { "Log in" }
                     }
                 }
-                // Whoever comes by a link from another site shows no cookie at first.
-                p { a href=(path) { "I have logged in already" } }
+                // With `SameSite=Strict`, a link from another site arrives without the cookie.
+                p { a href=(path) { "I am already logged in" } }
             }
         },
     )
 }
 
-/// The link is good: one button uses it up.
+/// The page of a valid login link. Its button consumes the link.
 pub fn by_link(guest: &Guest) -> Markup {
     frame(
         "Log in · Tasuki",
@@ -47,18 +48,18 @@ pub fn by_link(guest: &Guest) -> Markup {
     )
 }
 
-/// A cookie that is set for somebody who comes from another server counts from the next page on.
+/// Redirects from within the page: a cookie set by a cross-site request is only sent from the next page on.
 pub fn goes_on(to: &str) -> Markup {
     frame(
         "Tasuki",
         html! {
             meta http-equiv="refresh" content={ "0;url=" (to) };
-            main.narrow { p { a href=(to) { "Go on here" } } }
+            main.narrow { p { a href=(to) { "Continue" } } }
         },
     )
 }
 
-/// A sentence that was the middle of one.
+/// Capitalises the first letter.
 fn capital(text: &str) -> String {
     let mut letters = text.chars();
     letters.next().map_or_else(String::new, |first| first.to_uppercase().chain(letters).collect())

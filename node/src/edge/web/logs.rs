@@ -1,4 +1,4 @@
-//! `/logs`: what `tasuki log collect` gathers, as a file for the browser. It is packed while it is read.
+//! `/logs`: the archive of `tasuki log collect` as a download, compressed while it streams.
 
 use std::io;
 
@@ -21,10 +21,10 @@ use crate::app::{
     wall_now,
 };
 
-/// So much of the logs, in milliseconds: the last day.
+/// The period that the archive covers, in milliseconds.
 const LATELY: u64 = 24 * 3600 * 1000;
 
-/// The last day, of all servers.
+/// The last day's logs of all servers.
 pub fn archive(app: &App, by: &Caller) -> Result<Response<Body>, AppError> {
     let now = wall_now();
     let wanted = Wanted { since: WallTime(now.0.saturating_sub(LATELY)), ..Wanted::default() };

@@ -1,5 +1,4 @@
-//! `/mirrors` and `/mirror/NAME`: mirrored disks, both sides of each, how far what is copied is, and what can be done
-//! with a copy.
+//! `/mirrors` and `/mirror/NAME`: the replicas of mirrored disks, with resync progress and actions.
 
 use maud::{Markup, html};
 use tasuki_core::{
@@ -20,7 +19,7 @@ use crate::{
     cli::mirror::{bytes, verdict},
 };
 
-/// The files and places that are named for each side.
+/// The most files or ranges listed for each replica.
 const NAMED: usize = 100;
 
 pub async fn all(seen: &Seen<'_>) -> Result<Page, AppError> {
@@ -30,14 +29,14 @@ pub async fn all(seen: &Seen<'_>) -> Result<Page, AppError> {
         @else {
             table.cards {
                 thead { tr {
-                    @for word in ["Disk", "Group", "Open on", "Copies"] { th scope="col" { (word) } }
+                    @for word in ["Disk", "Group", "Primary", "Replicas"] { th scope="col" { (word) } }
                 } }
                 tbody { @for volume in &volumes {
                     tr {
                         th scope="row" { (disk_link(&volume.name)) }
                         td data-label="Group" { (group_link(&volume.group)) }
-                        td data-label="Open on" { (owner(volume)) }
-                        td data-label="Copies" { @for copy in &volume.copies {
+                        td data-label="Primary" { (owner(volume)) }
+                        td data-label="Replicas" { @for copy in &volume.copies {
                             div { (server_link(&copy.server)) " " (state(copy)) }
                         } }
                     }
@@ -59,11 +58,11 @@ pub async fn one(seen: &Seen<'_>, name: &str) -> Result<Page, AppError> {
         @let open = open_on(seen, volume);
         dl {
             dt { "Group" } dd { (group_link(&volume.group)) }
-            dt { "Open on" } dd { (owner(volume)) }
+            dt { "Primary" } dd { (owner(volume)) }
             dt { "Size" } dd { @if volume.size == 0 { "never opened yet" } @else { (bytes(volume.size)) } }
             @if let Some(forced) = &volume.forced {
                 dt { "Forced" }
-                dd { (at(forced.at)) ", from the copy of " (forced.server) }
+                dd { (at(forced.at)) ", from the replica on " (forced.server) }
             }
         }
         div.sides { @for copy in &volume.copies { (side(seen, volume, copy, open.as_ref())) } }
@@ -85,7 +84,7 @@ fn state(copy: &CopyStatus) -> Markup {
     };
     match &copy.here {
         Some(here) => look.says(here.disk),
-        None => look.says("not known"),
+        None => look.says("unknown"),
     }
 }
 
@@ -97,17 +96,17 @@ fn side(seen: &Seen<'_>, volume: &VolumeStatus, copy: &CopyStatus, open: Option<
             dl {
                 @if let Some(here) = &copy.here {
                     dt { "Role" } dd { (here.role) }
-                    @if here.frozen { dt { "Writes" } dd { "wait for a decision" } }
+                    @if here.frozen { dt { "Writes" } dd { "frozen, pending a decision" } }
                     @if !here.problem.is_empty() {
                         dt { "Not open" }
                         dd { (here.problem) @if let Some(remedy) = remedy(&here.problem) { ". What to do: " (remedy) } }
                     }
                 } @else { dt { "No answer" } dd { (copy.silent) } }
                 dt { "Connection" } dd { (copy.link) }
-                dt { "Good" } dd { @if volume.good.contains(&copy.server) { "yes" } @else { "no" } }
-                @if let Some(dirty) = copy.dirty { dt { "Lacks" } dd { (bytes(dirty)) } }
+                dt { "In sync" } dd { @if volume.good.contains(&copy.server) { "yes" } @else { "no" } }
+                @if let Some(dirty) = copy.dirty { dt { "Out of sync" } dd { (bytes(dirty)) } }
                 @if let Some(verified) = copy.here.as_ref().and_then(|here| here.verified.as_ref()) {
-                    dt { "Last check" } dd { (verdict(verified)) }
+                    dt { "Last verification" } dd { (verdict(verified)) }
                 }
             }
             @if let Some(progress) = &copy.progress { (bar(progress, copy)) }
@@ -123,7 +122,7 @@ fn side(seen: &Seen<'_>, volume: &VolumeStatus, copy: &CopyStatus, open: Option<
     }
 }
 
-/// A link to the plan of something that is done with a copy.
+/// A link to the confirmation page of an action on a replica.
 fn asks(word: &str, volume: &VolumeStatus, copy: &CopyStatus, does: &str, more: Option<&str>) -> Markup {
     let (disk, server) = (volume.name.as_str(), copy.server.as_str());
     let fields = [("do", does), ("disk", disk), ("server", server)];
@@ -131,66 +130,65 @@ fn asks(word: &str, volume: &VolumeStatus, copy: &CopyStatus, does: &str, more: 
     deed(word, &format!("{disk} on {server}"), &fields)
 }
 
-/// What the server that has the disk open can do with another copy, as that is now.
+/// The actions that the primary can run on another replica in its current state.
 fn copying(volume: &VolumeStatus, copy: &CopyStatus) -> Markup {
     let is_good = volume.good.contains(&copy.server);
     html! {
         @match copy.link {
             LinkState::Diverged => {
-                a.act href={ "/mirror/" (quoted(volume.name.as_str())) "/differences" } { "What each side has" } " "
-                (asks("Give up what only it has", volume, copy, "mirror-rebuild", Some("discard")))
+                a.act href={ "/mirror/" (quoted(volume.name.as_str())) "/differences" } { "Differences" } " "
+                (asks("Discard changes", volume, copy, "mirror-rebuild", Some("discard")))
             },
             LinkState::Paused => {
-                (asks("Go on copying", volume, copy, "mirror-resume", None)) " "
-                (asks("End copying", volume, copy, "mirror-stop", None))
+                (asks("Resume resync", volume, copy, "mirror-resume", None)) " "
+                (asks("Stop resync", volume, copy, "mirror-stop", None))
             },
-            _ if copy.progress.is_some() && is_good => (asks("End comparing", volume, copy, "mirror-stop", None)),
+            _ if copy.progress.is_some() && is_good => (asks("Stop verification", volume, copy, "mirror-stop", None)),
             LinkState::SyncTarget => {
-                (asks("Let copying rest", volume, copy, "mirror-pause", None)) " "
-                (asks("End copying", volume, copy, "mirror-stop", None))
+                (asks("Pause resync", volume, copy, "mirror-pause", None)) " "
+                (asks("Stop resync", volume, copy, "mirror-stop", None))
             },
             _ if is_good => {
-                (asks("Compare", volume, copy, "mirror-verify", None)) " "
-                (asks("Compare and repair", volume, copy, "mirror-verify", Some("repair"))) " "
-                (asks("Copy all again", volume, copy, "mirror-rebuild", Some("full")))
+                (asks("Verify", volume, copy, "mirror-verify", None)) " "
+                (asks("Verify and repair", volume, copy, "mirror-verify", Some("repair"))) " "
+                (asks("Full resync", volume, copy, "mirror-rebuild", Some("full")))
             },
             _ => {
-                (asks("Bring up to date", volume, copy, "mirror-rebuild", None)) " "
-                (asks("Copy all", volume, copy, "mirror-rebuild", Some("full")))
+                (asks("Resync", volume, copy, "mirror-rebuild", None)) " "
+                (asks("Full resync", volume, copy, "mirror-rebuild", Some("full")))
             },
         }
     }
 }
 
-/// Nobody answers who has a good copy: what is left may lack something.
+/// Offers to force this replica if no up-to-date one is reachable. That may lose data.
 fn last_way_out(seen: &Seen<'_>, volume: &VolumeStatus, copy: &CopyStatus) -> Markup {
     let answers =
         |server: &ServerName| volume.copies.iter().any(|copy| copy.server == *server && copy.here.is_some());
     let is_last = copy.here.is_some() && !volume.good.is_empty() && !volume.good.iter().any(answers);
     html! {
         @if is_last && seen.by.role >= Role::Admin {
-            p.acts { (asks("Go on from this copy", volume, copy, "mirror-force", None)) }
+            p.acts { (asks("Force this replica", volume, copy, "mirror-force", None)) }
         }
     }
 }
 
-/// What is done with the disk as a whole.
+/// The actions on the whole disk.
 fn whole(seen: &Seen<'_>, volume: &VolumeStatus, open: Option<&ServerName>) -> Markup {
     let name = volume.name.as_str();
     html! {
         @if open.is_some() {
             p.acts {
-                (deed("Make larger", name, &[("do", "mirror-resize"), ("disk", name)])) " "
-                a.act href={ "/mirror/" (quoted(name)) "/differences" } { "What differs" }
+                (deed("Grow", name, &[("do", "mirror-resize"), ("disk", name)])) " "
+                a.act href={ "/mirror/" (quoted(name)) "/differences" } { "Differences" }
             }
         } @else {
-            p { "Copies are written and compared while a server has the disk open: start its group. "
+            p { "Resync and verification need a primary: start the disk's group. "
                 (group_deeds(seen, &volume.group, false)) }
         }
     }
 }
 
-/// Everything else that its server says.
 fn details(copy: &CopyStatus) -> Markup {
     html! {
         details {
@@ -207,41 +205,41 @@ fn details(copy: &CopyStatus) -> Markup {
 fn more(here: &CopyHere) -> Markup {
     let counters = &here.counters;
     html! {
-        dt { "Epoch" } dd { (here.epoch.0) ", generation " (here.generation.0) " of its data" }
+        dt { "Epoch" } dd { (here.epoch.0) ", generation " (here.generation.0)  }
         @if let Some(device) = &here.device { dt { "Device" } dd { (device.display()) } }
         @if here.role == CopyRole::Primary {
             dt { "Read" } dd { (bytes(counters.read_bytes)) " in " (counters.reads) " reads" }
             dt { "Written" } dd { (bytes(counters.written_bytes)) " in " (counters.writes) " writes" }
         }
         @for peer in &here.peers {
-            dt { "Sees " (peer.server) } dd { (peer.link) ", lacks " (bytes(peer.dirty)) }
+            dt { "Peer " (peer.server) } dd { (peer.link) ", " (bytes(peer.dirty)) " out of sync" }
         }
     }
 }
 
 fn bar(progress: &ProgressView, copy: &CopyStatus) -> Markup {
     html! {
-        progress max=(progress.total.max(1)) value=(progress.done) aria-label={ "Done on " (copy.server) } {}
+        progress max=(progress.total.max(1)) value=(progress.done) aria-label={ "Progress on " (copy.server) } {}
         p {
-            (bytes(progress.done)) " of " (bytes(progress.total)) ", " (bytes(progress.rate)) " a second"
+            (bytes(progress.done)) " of " (bytes(progress.total)) ", " (bytes(progress.rate)) " per second"
             @if let Some(left) = progress.remaining_ms { ", about " (left / 1000) " s left" }
         }
     }
 }
 
-/// `/mirror/NAME/differences`: what each copy has that another one may lack.
+/// `/mirror/NAME/differences`: the data that each replica has and another may lack.
 pub async fn differences(seen: &Seen<'_>, name: &str) -> Result<Page, AppError> {
     let name = VolumeName::new(name);
     let sides = seen.app.mirror_differences(seen.by, &name, false).await?;
     let content = html! {
-        p { "Read from the disks when this page was loaded. " (disk_link(&name)) " shows how the copies are now." }
-        @if sides.is_empty() { p { "No copy is known to have what another one lacks." } }
+        p { "Read from the disks when this page was loaded. " (disk_link(&name)) " shows the current state of the replicas." }
+        @if sides.is_empty() { p { "No differences between the replicas are known." } }
         div.sides { @for one in &sides { (difference(one)) } }
-        p { "The same on a server: " code { "tasuki mirror differences " (name) } }
+        p { "Equivalent command: " code { "tasuki mirror differences " (name) } }
     };
     Ok(Page {
         is_live: false,
-        ..Page::new(format!("What differs on {name}"), vec![Part { id: "differences", content }])
+        ..Page::new(format!("Differences on {name}"), vec![Part { id: "differences", content }])
     })
 }
 
@@ -250,7 +248,7 @@ fn difference(one: &Difference) -> Markup {
         article {
             h2 { (one.server) }
             @if let Some(lacks) = &one.lacks {
-                p { "Has " (bytes(one.bytes)) " in " (one.places_in_all) " places that " (lacks) " may lack." }
+                p { "Has " (bytes(one.bytes)) " in " (one.places_in_all) " ranges that " (lacks) " may lack." }
             }
             @if !one.note.is_empty() { p { (one.note) } }
             @if !one.files.is_empty() {
@@ -260,7 +258,7 @@ fn difference(one: &Difference) -> Markup {
             }
             @else if !one.places.is_empty() {
                 details {
-                    summary { "Places, in bytes" }
+                    summary { "Byte ranges" }
                     ul { @for (from, length) in one.places.iter().take(NAMED) { li { (from) " to " (from + length) } } }
                 }
             }

@@ -1,19 +1,18 @@
-//! The web manager: pages for browsers, on a port of their own. Every page is whole without a script; one small
-//! script keeps it fresh. What somebody does goes the way of the command line: the same service layer, the same
-//! roles, the same history.
+//! The web manager: server-rendered pages on their own port. Every page works without JavaScript; one small
+//! script adds live updates. Actions use the same service layer, roles and history as the command line.
 //!
-//! | file | what |
+//! | file | purpose |
 //! |---|---|
-//! | `settings.rs`, `listen.rs` | whether and where it answers |
-//! | `requests.rs` | what is refused before anybody looks at it |
-//! | `sessions.rs`, `login.rs`, `passwords.rs` | who asks |
-//! | `page.rs` | the frame, and how a state looks |
-//! | `now.rs`, `server.rs`, `group.rs`, `resource.rs`, `monitors.rs`, `mirrors.rs`, `alerts.rs`, `events.rs`, `whatif.rs`, `config.rs`, `history.rs` | a page each |
-//! | `deeds/` | what would happen, and then the deed |
-//! | `follows.rs` | what would follow, as a table |
-//! | `builder/` | `/config/build`: a configuration step by step, also without a cluster |
-//! | `logs.rs` | the logs of all servers, to take away |
-//! | `live.rs`, `live.js` | what changes, as it changes |
+//! | `settings.rs`, `listen.rs` | whether and where it listens |
+//! | `requests.rs` | request parsing; host, origin and size checks |
+//! | `sessions.rs`, `login.rs`, `passwords.rs` | authentication |
+//! | `page.rs` | the common layout and state badges |
+//! | `now.rs`, `server.rs`, `group.rs`, `resource.rs`, `monitors.rs`, `mirrors.rs`, `alerts.rs`, `events.rs`, `whatif.rs`, `config.rs`, `history.rs` | one page each |
+//! | `deeds/` | actions and their confirmation page |
+//! | `follows.rs` | forecast rendering |
+//! | `builder/` | `/config/build`: the configuration editor, which also runs standalone |
+//! | `logs.rs` | the log archive of all servers |
+//! | `live.rs`, `live.js` | live updates |
 
 mod alerts;
 pub mod builder;
@@ -72,11 +71,11 @@ use crate::{
 };
 
 const STYLE: &str = include_str!("style.css");
-/// By this a browser knows the only style that may stand in a page.
+/// The Content-Security-Policy hash of the only permitted inline style.
 static STYLE_DIGEST: LazyLock<String> =
     LazyLock::new(|| BASE64.encode(ring::digest::digest(&ring::digest::SHA256, STYLE.as_bytes())));
 const SCRIPT: &str = include_str!("live.js");
-/// The sash.
+/// The logo: a sash (tasuki).
 const ICON: &str = r##"<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 16 16"><circle cx="8" cy="8" r="7" fill="#0072b2"/><path d="M3 4l10 8" stroke="#fff" stroke-width="3"/></svg>"##;
 
 /// The web manager of a server. Cheap to clone.
@@ -93,10 +92,10 @@ struct Parts {
 }
 
 impl Web {
-    /// On the service layer of this server. `door` is the one that the layer knows.
+    /// `door` must be the one that the service layer issues login links from.
     ///
     /// # Errors
-    /// When the identity's own files are not what they should be.
+    /// If the server's identity files are invalid.
     pub fn new(
         app: App,
         door: Arc<Door>,
@@ -119,7 +118,7 @@ impl Web {
         &self.0.tries
     }
 
-    /// The page for who has not logged in.
+    /// The login page.
     fn log_in(&self, why: Option<&str>, path: &str) -> Markup {
         login::without(why, path, self.app().applied().has_passwords())
     }
@@ -128,7 +127,7 @@ impl Web {
         &self.0.settings
     }
 
-    /// Where this server answers, as far as the registry is known here; nowhere while nobody wants that.
+    /// The addresses to listen on, according to the local registry; none while the web manager is off.
     fn addresses(&self) -> Vec<IpAddr> {
         let state = self.app().applied();
         let floating = state.web_address();
@@ -143,7 +142,7 @@ impl Web {
         all
     }
 
-    /// Where other servers answer that were asked for in the same way.
+    /// The URLs of the other servers, on the network that the request came by.
     fn others(&self, host: &str) -> Others {
         let state = self.app().applied();
         let asked: Option<IpAddr> = requests::name_of(host).parse().ok();
@@ -168,7 +167,7 @@ impl Web {
         Others { places: places.collect(), floats: same.is_none() }
     }
 
-    /// Answers a browser.
+    /// Handles one HTTP request.
     pub async fn answer<B>(&self, request: Request<B>) -> Response<Body>
     where
         B: axum::body::HttpBody<Data = bytes::Bytes> + Send + 'static,
@@ -191,7 +190,7 @@ impl Web {
         secured(response, &self.others(&host).places.join(" "))
     }
 
-    /// What only reads.
+    /// Handles GET and HEAD.
     async fn show(&self, head: &Head, host: &str) -> Response<Body> {
         let (path, query) = (head.uri.path(), head.uri.query().unwrap_or_default());
         let segments = segments(path);
@@ -199,7 +198,7 @@ impl Web {
         match segments[..] {
             ["live.js"] => return file("text/javascript; charset=utf-8", SCRIPT),
             ["icon.svg"] => return file("image/svg+xml", ICON),
-            // Whether somebody is there, for pages whose server does not answer any more.
+            // A liveness probe, for pages that have lost their server.
             ["alive"] => return answer(StatusCode::NO_CONTENT, "text/plain", Body::empty()),
             [name @ ("build.css" | "build.js")] => return builder::asset(name),
             ["login", word] => {
@@ -207,7 +206,7 @@ impl Web {
                     Some(guest) => page(StatusCode::OK, login::by_link(&guest)),
                     None => page(
                         StatusCode::FORBIDDEN,
-                        self.log_in(Some("this link has ended, or was used already"), "/"),
+                        self.log_in(Some("this link has expired or was already used"), "/"),
                     ),
                 };
             }
@@ -221,7 +220,7 @@ impl Web {
                 Ok(session) => {
                     live::follow(self.clone(), session, fields.get("page").map_or("/", String::as_str))
                 }
-                // Any other answer would end the browser's attempts for good.
+                // Any other status would stop the browser from reconnecting.
                 Err(_) => Body::from("event: over\ndata:\n\n"),
             };
             return answer(StatusCode::OK, "text/event-stream", body);
@@ -248,7 +247,7 @@ impl Web {
         }
     }
 
-    /// What went wrong, on a page from which one can go on.
+    /// Renders an error, with the navigation if possible.
     async fn failed(&self, by: &Caller, error: &AppError, path: &str, host: &str) -> Response<Body> {
         let status = match error.exit() {
             Exit::Usage => StatusCode::BAD_REQUEST,
@@ -259,14 +258,14 @@ impl Web {
             Exit::Failed => StatusCode::INTERNAL_SERVER_ERROR,
         };
         let part = Part { id: "failure", content: failure(error) };
-        let made = Page { is_live: false, ..Page::new("That did not work", vec![part]) };
+        let made = Page { is_live: false, ..Page::new("Request failed", vec![part]) };
         match Seen::now(self.app(), by).await {
             Ok(seen) => page(status, document(&seen, &made, path, &self.others(host))),
             Err(_) => page(status, frame("Tasuki", html! { main { (failure(error)) } })),
         }
     }
 
-    /// A page and what it was made from. Of a plan nothing is made again while somebody looks at it.
+    /// Renders a page. `is_open` marks a live update, which leaves plans and forms as they were shown.
     async fn page<'a>(
         &'a self,
         by: &'a Caller,
@@ -287,7 +286,7 @@ impl Web {
                 ["monitors"] => monitors::page(&seen)?,
                 ["mirrors"] => mirrors::all(&seen).await?,
                 ["mirror", name] => mirrors::one(&seen, name).await?,
-                // It reads the disks: once for each time that somebody asks.
+                // This reads the disks, so it runs only on an explicit page load.
                 ["mirror", _, "differences"] if is_open => Page::new("", Vec::new()),
                 ["mirror", name, "differences"] => mirrors::differences(&seen, name).await?,
                 ["alerts"] => alerts::page(&seen, &fields)?,
@@ -304,28 +303,28 @@ impl Web {
                     return Err(AppError::Coded {
                         code: "TSK-1686".to_owned(),
                         message: format!("there is no page {path}"),
-                        remedy: "go on from the page Now".to_owned(),
+                        remedy: "return to the Overview page".to_owned(),
                         exit: Exit::NotFound,
                     });
                 }
             };
             Ok((seen, made))
         };
-        // What no quorum confirms is shown too: the top of the page says so.
+        // Renders even without quorum; the page's banner says so.
         answered(true, making).await.0
     }
 
-    /// What changes something.
+    /// Handles POST, and rejects other methods.
     async fn act(&self, head: &Head, body: Body, host: &str) -> Result<Response<Body>, Refused> {
         if head.method != Method::POST {
-            let text = format!("{} is nothing that a page here asks for.", head.method);
+            let text = format!("The method {} is not supported.", head.method);
             return Err(Refused(StatusCode::METHOD_NOT_ALLOWED, text));
         }
         let segments = segments(head.uri.path());
         let segments: Vec<&str> = segments.iter().map(String::as_str).collect();
         let registry = self.app().applied();
         if segments == ["go-on"] {
-            // It comes from a page of another server, which vouches for it.
+            // Cross-origin by design: the token that the other server signed authenticates it.
             let fields = requests::form(head, body).await?;
             let pass = fields.get("pass").map_or("", String::as_str);
             return Ok(match self.sessions().passed(pass, &registry, wall_now()) {
@@ -346,7 +345,7 @@ impl Web {
                 Some(session) => self.begin(&session, goes_to("/")),
                 None => page(
                     StatusCode::FORBIDDEN,
-                    self.log_in(Some("this link has ended, or was used already"), "/"),
+                    self.log_in(Some("this link has expired or was already used"), "/"),
                 ),
             });
         }
@@ -377,7 +376,7 @@ impl Web {
                 let (by, fields) = (session.caller(), requests::form(head, body).await?);
                 Ok(self.perform(&by, &fields, host).await)
             }
-            _ => Err(Refused(StatusCode::NOT_FOUND, format!("Nothing is done at {}.", head.uri.path()))),
+            _ => Err(Refused(StatusCode::NOT_FOUND, format!("There is no action at {}.", head.uri.path()))),
         }
     }
 
@@ -410,7 +409,7 @@ impl Web {
     }
 }
 
-/// A page runs no script but ours, and sends nothing elsewhere but to the other servers.
+/// Adds the security headers: only our scripts run, and requests go only to the cluster's servers.
 fn secured(mut response: Response<Body>, others: &str) -> Response<Body> {
     let style = &*STYLE_DIGEST;
     let policy = format!(
@@ -442,7 +441,7 @@ fn page(status: StatusCode, markup: Markup) -> Response<Body> {
     answer(status, "text/html; charset=utf-8", Body::from(markup.into_string()))
 }
 
-/// Files change with the program only.
+/// A static file, which may be cached: it changes only with the program.
 fn file(kind: &'static str, text: &'static str) -> Response<Body> {
     let mut response = answer(StatusCode::OK, kind, Body::from(text));
     response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static("max-age=300"));
@@ -461,7 +460,7 @@ fn goes_to(path: &str) -> Response<Body> {
     response
 }
 
-/// Where a form leads that says so: to a page here, and nowhere else.
+/// Restricts a redirect target to a local path.
 fn own_path(said: Option<&String>) -> &str {
     let own = said.filter(|to| to.starts_with('/') && !to.starts_with("//") && !to.contains('\\'));
     own.map_or("/", String::as_str)

@@ -1,4 +1,4 @@
-//! `/monitors`: what monitors find, and whether they look.
+//! `/monitors`: the state and results of all monitors.
 
 use maud::{Markup, html};
 use tasuki_core::ids::ResourceName;
@@ -13,7 +13,7 @@ pub fn page(seen: &Seen<'_>) -> Result<Page, AppError> {
         @else {
             table.cards {
                 thead { tr {
-                    @for word in ["Monitor", "State", "Type", "Watches", "Mends", "By server"] {
+                    @for word in ["Monitor", "State", "Type", "Target", "Recovers", "By server"] {
                         th scope="col" { (word) }
                     }
                     @if seen.may_act() { th scope="col" { "Actions" } }
@@ -23,10 +23,10 @@ pub fn page(seen: &Seen<'_>) -> Result<Page, AppError> {
                         th scope="row" { (monitor.name) }
                         td data-label="State" { (state(monitor)) }
                         td data-label="Type" { (monitor.kind) }
-                        td data-label="Watches" {
+                        td data-label="Target" {
                             @if let Some(watches) = &monitor.watches { (resource_link(watches)) }
                         }
-                        td data-label="Mends" { (monitor.mends) }
+                        td data-label="Recovers" { (monitor.mends) }
                         td data-label="By server" { @for on in &monitor.servers {
                             div {
                                 (server_link(&on.server)) " " (monitor_state(on.state))
@@ -45,7 +45,7 @@ pub fn page(seen: &Seen<'_>) -> Result<Page, AppError> {
     Ok(Page::new("Monitors", vec![Part { id: "monitors", content }]))
 }
 
-/// The monitors that watch a resource or mend it.
+/// The monitors that check or recover a resource.
 pub fn of(seen: &Seen<'_>, resource: &ResourceName) -> Result<Markup, AppError> {
     let mut monitors = seen.app.monitor_status(seen.by, None)?;
     monitors.retain(|one| one.watches.as_ref() == Some(resource) || one.mends == resource.as_str());
@@ -54,14 +54,14 @@ pub fn of(seen: &Seen<'_>, resource: &ResourceName) -> Result<Markup, AppError> 
             h2 { "Monitors" }
             table.cards {
                 thead { tr {
-                    th scope="col" { "Monitor" } th scope="col" { "State" } th scope="col" { "Finds" }
+                    th scope="col" { "Monitor" } th scope="col" { "State" } th scope="col" { "Result" }
                     @if seen.may_act() { th scope="col" { "Actions" } }
                 } }
                 tbody { @for monitor in &monitors {
                     tr {
                         th scope="row" { (monitor.name) }
                         td data-label="State" { (state(monitor)) }
-                        td data-label="Finds" { @for on in monitor.servers.iter().filter(|on| !on.detail.is_empty()) {
+                        td data-label="Result" { @for on in monitor.servers.iter().filter(|on| !on.detail.is_empty()) {
                             div { (on.server) ": " (on.detail) }
                         } }
                         @if seen.may_act() { td { (deeds(seen, monitor)) } }
@@ -79,14 +79,14 @@ fn state(monitor: &MonitorStatus) -> Markup {
     }
 }
 
-/// What can be done with a monitor. What the guards do by themselves nobody configures, and nobody suspends.
+/// The actions on a monitor. The guards' built-in monitor is not in the registry and cannot be suspended.
 fn deeds(seen: &Seen<'_>, monitor: &MonitorStatus) -> Markup {
     let name = monitor.name.as_str();
     html! {
         @if seen.app.applied().monitors.contains_key(&monitor.name) {
             span.acts {
                 @if monitor.suspended {
-                    (deed("Have it look again", name, &[("do", "monitor-resume"), ("monitor", name)])) " "
+                    (deed("Resume", name, &[("do", "monitor-resume"), ("monitor", name)])) " "
                 }
                 (deed("Suspend", name, &[("do", "monitor-suspend"), ("monitor", name), ("for", "2h")]))
             }

@@ -1,4 +1,4 @@
-//! `/`: how the cluster is now. Servers are columns, groups rows.
+//! `/`: the cluster overview, with servers as columns and groups as rows.
 
 use maud::{Markup, html};
 
@@ -14,9 +14,9 @@ use crate::{
     cli::render,
 };
 
-/// The changes that are shown here; the page of events has more.
+/// The number of recent events shown.
 const LATELY: usize = 10;
-/// So many groups fill a screen.
+/// The number of groups that fill a screen.
 const IN_SIGHT: usize = 10;
 
 pub fn page(seen: &Seen<'_>) -> Result<Page, AppError> {
@@ -27,7 +27,7 @@ pub fn page(seen: &Seen<'_>) -> Result<Page, AppError> {
         Part {
             id: "lately",
             content: html! {
-                h2 { "Lately" }
+                h2 { "Recent events" }
                 (events::table(&lately))
                 p {
                     a href="/events" { "All events" }
@@ -36,7 +36,7 @@ pub fn page(seen: &Seen<'_>) -> Result<Page, AppError> {
             },
         },
     ];
-    Ok(Page::new("Now", parts))
+    Ok(Page::new("Overview", parts))
 }
 
 fn places(seen: &Seen<'_>) -> Markup {
@@ -53,7 +53,7 @@ fn places(seen: &Seen<'_>) -> Markup {
             @for server in &seen.status.servers {
                 li {
                     (server_link(&server.name)) " " (server_state(server))
-                    @if server.leader { small { " leads" } }
+                    @if server.leader { small { " leader" } }
                 }
             }
         }
@@ -64,7 +64,7 @@ fn places(seen: &Seen<'_>) -> Markup {
                     th scope="col" { "Group" }
                     th scope="col" { "State" }
                     @for server in seen.servers() { th.place scope="col" { (server.name) } }
-                    th scope="col" { "Because" }
+                    th scope="col" { "Reason" }
                     @if seen.may_act() { th scope="col" { "Actions" } }
                 } }
                 @for groups in [first, rest].into_iter().filter(|groups| !groups.is_empty()) { tbody { @for group in groups {
@@ -76,10 +76,10 @@ fn places(seen: &Seen<'_>) -> Markup {
                             td.place.not-here[!here] data-label=(server.name) {
                                 @if here { (Look::Good.says("here")) }
                                 @else if group.next.as_ref() == Some(&server.name) { (Look::Going.says("next")) }
-                                @else if may(group, server) { span.may { "could" } }
+                                @else if may(group, server) { span.may { "eligible" } }
                             }
                         }
-                        td data-label="Because" { (render::group_because(group)) }
+                        td data-label="Reason" { (render::group_because(group)) }
                         @if seen.may_act() {
                             td { (group_deeds(seen, &group.name, group.server.is_some())) }
                         }

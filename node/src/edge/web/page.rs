@@ -1,4 +1,4 @@
-//! What all pages have in common: the frame, and how a state looks. A state is always a shape, a word and a colour.
+//! The layout and widgets common to all pages. A state is always shown as a shape, a word and a colour.
 
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use tasuki_core::{
@@ -18,22 +18,18 @@ use crate::{
     cli::render,
 };
 
-/// The looks of a state.
+/// The style of a state badge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Look {
-    /// As it should be.
     Good,
-    /// On its way.
+    /// In transition.
     Going,
-    /// Worth a look.
     Caution,
-    /// Not as it should be.
     Bad,
-    /// Not running, or not looking.
+    /// Offline or inactive.
     Off,
-    /// Set aside by an operator.
+    /// Suspended, disabled or put on standby by an operator.
     Aside,
-    /// Nobody can say.
     Unknown,
 }
 
@@ -50,15 +46,14 @@ impl Look {
         }
     }
 
-    /// The state with its word.
+    /// Renders a badge with this label.
     pub fn says(self, word: impl std::fmt::Display) -> Markup {
         let (class, shape) = self.shape();
-        // The shape stays beside the first word.
+        // The no-break space keeps the shape beside the first word.
         html! { span class={ "state " (class) } { i aria-hidden="true" { (shape) } "\u{a0}" (word) } }
     }
 }
 
-/// How a group is.
 pub fn group_state(state: GroupState) -> Markup {
     let look = match state {
         GroupState::Online => Look::Good,
@@ -70,7 +65,6 @@ pub fn group_state(state: GroupState) -> Markup {
     look.says(state)
 }
 
-/// How a resource is.
 pub fn resource_state(state: ResourceState) -> Markup {
     let look = match state {
         ResourceState::Online => Look::Good,
@@ -83,7 +77,6 @@ pub fn resource_state(state: ResourceState) -> Markup {
     look.says(state)
 }
 
-/// What a monitor finds.
 pub fn monitor_state(state: MonitorState) -> Markup {
     let look = match state {
         MonitorState::Normal => Look::Good,
@@ -95,7 +88,7 @@ pub fn monitor_state(state: MonitorState) -> Markup {
     look.says(state)
 }
 
-/// How a server is, in the words of the command line.
+/// A server's state, worded as on the command line.
 pub fn server_state(server: &ServerStatus) -> Markup {
     let look = match server.state {
         ServerState::Up if server.silent => Look::Bad,
@@ -109,7 +102,7 @@ pub fn server_state(server: &ServerStatus) -> Markup {
     look.says(render::server_state(server).0)
 }
 
-/// What a page is made from: the cluster as it was just read, and who looks.
+/// The context for rendering a page: the current cluster status and the caller.
 pub struct Seen<'a> {
     pub app: &'a App,
     pub by: &'a Caller,
@@ -117,7 +110,6 @@ pub struct Seen<'a> {
 }
 
 impl<'a> Seen<'a> {
-    /// Reads it.
     pub async fn now(app: &'a App, by: &'a Caller) -> Result<Self, AppError> {
         Ok(Self { app, by, status: app.cluster_status(by).await? })
     }
@@ -133,7 +125,7 @@ impl<'a> Seen<'a> {
     }
 }
 
-/// When something happened. How long ago that was, would be another page every second.
+/// An absolute time. A relative one would change the page every second.
 pub fn at(when: WallTime) -> Markup {
     let text = when.to_string();
     html! { time datetime=(text) { (text.get(..19).unwrap_or(&text).replace('T', " ")) "Z" } }
@@ -141,20 +133,20 @@ pub fn at(when: WallTime) -> Markup {
 
 /// A piece of a page that is replaced as a whole when it changes.
 pub struct Part {
-    /// Its element's id.
+    /// The element's id.
     pub id: &'static str,
-    /// What is in it.
     pub content: Markup,
 }
 
-/// Of a part with more text than this most is out of sight, and the first picture does not wait for that: see the style.
+/// A part larger than this, in bytes, is mostly off screen, so the first paint does not wait for it: see
+/// `style.css`.
 const LONG: usize = 8 << 10;
 
-/// A page's own parts; the top is added to all.
+/// A page's own parts, without the banner that all pages have.
 pub struct Page {
     pub title: String,
     pub parts: Vec<Part>,
-    /// It is kept fresh while it is open.
+    /// The page gets live updates.
     pub is_live: bool,
 }
 
@@ -164,7 +156,7 @@ impl Page {
     }
 }
 
-/// How all is, and who says so.
+/// The banner: cluster health, unacknowledged alerts, the answering server and quorum.
 pub fn top(seen: &Seen<'_>) -> Markup {
     let status = &seen.status;
     let health = health::health(status);
@@ -174,11 +166,11 @@ pub fn top(seen: &Seen<'_>) -> Markup {
         Level::Critical => Look::Bad,
     };
     let sentence = match (health.level, health.because.len()) {
-        (Level::Ok, _) => "All is well.".to_owned(),
-        (_, 1) => "Something is wrong:".to_owned(),
-        (_, count) => format!("{count} things are wrong; first:"),
+        (Level::Ok, _) => "The cluster is healthy.".to_owned(),
+        (_, 1) => "1 problem:".to_owned(),
+        (_, count) => format!("{count} problems; the first:"),
     };
-    let confirmed = if status.confirmed { "a majority confirms it" } else { "no majority confirms it" };
+    let confirmed = if status.confirmed { "confirmed by a quorum" } else { "no quorum" };
     html! {
         p.health {
             (look.says(sentence))
@@ -187,13 +179,13 @@ pub fn top(seen: &Seen<'_>) -> Markup {
         @let unseen = seen.app.applied().alerts.unseen();
         @if unseen > 0 {
             p.alerts { a href="/alerts?unseen=yes&level=warning" {
-                (unseen) @if unseen == 1 { " alert" } @else { " alerts" } " that nobody has seen"
+                (unseen) " unacknowledged" @if unseen == 1 { " alert" } @else { " alerts" }
             } }
         }
         @if !status.confirmed {
             p.unconfirmed role="alert" {
-                "No majority of the cluster answers. This is what " (status.seen_from)
-                " had last; it may be old, and nothing can be changed."
+                "No quorum is reachable. This is the last state known to " (status.seen_from)
+                "; it may be stale, and nothing can be changed."
             }
         }
         p.answered {
@@ -202,12 +194,12 @@ pub fn top(seen: &Seen<'_>) -> Markup {
     }
 }
 
-/// What is wrong, the worst first.
+/// The cluster's problems, worst first.
 pub fn wrong(seen: &Seen<'_>) -> Markup {
     let health = health::health(&seen.status);
     html! {
         @if health.level != Level::Ok {
-            h2 { "What is wrong" }
+            h2 { "Problems" }
             ul.wrong { @for why in &health.because { li { (why) } } }
         }
         p.survival {
@@ -228,18 +220,18 @@ pub fn server_link(name: &ServerName) -> Markup {
     html! { a href={ "/server/" (quoted(name.as_str())) } { (name) } }
 }
 
-/// A link to the plan of an action, which looks like a button.
+/// A link to an action's confirmation page, styled as a button.
 pub fn deed(word: &str, about: &str, fields: &[(&str, &str)]) -> Markup {
     let fields: Vec<String> =
         fields.iter().map(|(name, value)| format!("{name}={}", quoted(value))).collect();
     html! { a.act href={ "/plan?" (fields.join("&")) } aria-label={ (word) " " (about) } { (word) "…" } }
 }
 
-/// What can be done with a group.
+/// The actions on a group.
 pub fn group_deeds(seen: &Seen<'_>, name: &GroupName, runs: bool) -> Markup {
     let group = name.as_str();
     html! {
-        // Instances of resources follow their resource.
+        // Resource instances are controlled through their resource.
         @if seen.may_act() && resource_of(name).is_none() {
             span.acts {
                 @if runs {
@@ -253,18 +245,18 @@ pub fn group_deeds(seen: &Seen<'_>, name: &GroupName, runs: bool) -> Markup {
     }
 }
 
-/// Where the other servers answer, as the browser would ask them.
+/// The other servers that an open page can fail over to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Others {
-    /// `https://192.0.2.2:29003`.
+    /// Base URLs such as `https://192.0.2.2:29003`.
     pub places: Vec<String>,
-    /// The page came from an address that may go to another server: that is waited for first.
+    /// The page was loaded from a floating address, so the script first waits for that to move.
     pub floats: bool,
 }
 
-/// Each with the letter that leads there after `g`.
+/// Path, title, and the shortcut key that follows `g`.
 const PAGES: [(&str, &str, &str); 7] = [
-    ("/", "Now", "n"),
+    ("/", "Overview", "n"),
     ("/monitors", "Monitors", "m"),
     ("/mirrors", "Mirrors", "d"),
     ("/whatif", "What if", "w"),
@@ -273,20 +265,20 @@ const PAGES: [(&str, &str, &str); 7] = [
     ("/config", "Configuration", "c"),
 ];
 
-/// What keys do, in a window that a script opens.
+/// The dialog that lists the keyboard shortcuts.
 fn keys() -> Markup {
-    let others = [("/", "search"), ("j, k", "to the next row of a table, or back"), ("?", "this list")];
+    let others = [("/", "search"), ("j, k", "next or previous table row"), ("?", "this list")];
     html! {
         footer {
-            button #keys-list type="button" hidden { "Keys" }
+            button #keys-list type="button" hidden { "Keyboard shortcuts" }
             dialog aria-labelledby="keys-title" {
                 form method="dialog" {
-                    h2 #keys-title { "Keys" }
+                    h2 #keys-title { "Keyboard shortcuts" }
                     dl {
                         @for (_, word, key) in PAGES { dt { kbd { "g" } " " kbd { (key) } } dd { (word) } }
                         @for (key, does) in others { dt { kbd { (key) } } dd { (does) } }
                     }
-                    label { input type="checkbox"; " Without these keys in this browser" }
+                    label { input type="checkbox"; " Disable the shortcuts in this browser" }
                     button autofocus { "Close" }
                 }
             }
@@ -329,7 +321,7 @@ pub fn document(seen: &Seen<'_>, page: &Page, path: &str, others: &Others) -> Ma
     )
 }
 
-/// A document without a cluster behind it: the log-in, and what went wrong.
+/// The HTML skeleton. It needs no cluster status, so login and error pages use it directly.
 pub fn frame(title: &str, body: Markup) -> Markup {
     html! {
         (DOCTYPE)
@@ -338,7 +330,7 @@ pub fn frame(title: &str, body: Markup) -> Markup {
                 meta charset="utf-8";
                 meta name="viewport" content="width=device-width, initial-scale=1";
                 title { (title) }
-                // In the page, which is seen as soon as it is there: nothing else has to come first.
+                // Inline, so that the first paint needs no second request.
                 style { (PreEscaped(STYLE)) }
                 link rel="icon" href="/icon.svg" type="image/svg+xml";
                 script src="/live.js" defer {}
@@ -348,7 +340,7 @@ pub fn frame(title: &str, body: Markup) -> Markup {
     }
 }
 
-/// What went wrong, and what to do.
+/// Renders an error and its remedy.
 pub fn failure(error: &AppError) -> Markup {
     html! {
         p.failure role="alert" { (Look::Bad.says(error)) " (" (error.code()) ")" }

@@ -1,5 +1,5 @@
-//! `/login` with a name and a password. Whoever guesses waits, by the place that they ask from; the browser of somebody
-//! who has logged in before counts for itself, so that nobody is kept out by what others try.
+//! `/login` with a name and password. Failed attempts are throttled by source address. A browser that has
+//! logged in before has its own counter, so that other clients' failures cannot lock it out.
 
 use std::{
     collections::BTreeMap,
@@ -18,21 +18,21 @@ use tokio::sync::Semaphore;
 use super::{Web, goes_to, own_path, page, requests::Fields, sessions::Session};
 use crate::app::wall_now;
 
-/// So many places are remembered; then the one that tried longest ago goes.
+/// The most sources tracked. Beyond that, the one with the oldest attempt is evicted.
 const MOST: usize = 10_000;
-/// So many that are not known wait for their turn at a time.
+/// The most concurrent logins from unknown browsers.
 const STRANGERS: usize = 8;
 
-/// Where somebody asks from.
+/// The client's address.
 #[derive(Clone, Copy, Debug)]
 pub struct AskedFrom(pub IpAddr);
 
-/// Whose guesses count together.
+/// The key by which failed logins are counted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Place {
-    /// An address; of version 6 its network, in which anybody has as many as they like.
+    /// An IPv4 address or an IPv6 /64, since one client can use any address in its /64.
     Network(IpAddr),
-    /// A browser that is known.
+    /// A browser that has logged in before.
     Browser(u64),
 }
 
@@ -45,7 +45,7 @@ impl Place {
     }
 }
 
-/// What was tried in vain.
+/// The login throttle.
 pub struct Tries {
     began: Instant,
     wrong: Mutex<BTreeMap<Place, Guesses>>,
@@ -67,7 +67,8 @@ impl Tries {
         self.wrong.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Counts a try as wrong before anybody looks at it: others may come at the same time.
+    /// Counts the attempt as failed before it is checked, so that concurrent attempts cannot evade the
+    /// throttle.
     fn begin(&self, place: Place) -> Result<(), Duration> {
         let (now, mut wrong) = (self.now(), self.wrong());
         let before = wrong.get(&place).copied().unwrap_or_default();
@@ -88,14 +89,14 @@ impl Tries {
         Ok(())
     }
 
-    /// It was right: nothing of before counts.
+    /// Clears the count after a successful login.
     fn end(&self, place: Place) {
         self.wrong().remove(&place);
     }
 }
 
 impl Web {
-    /// Lets somebody in who knows their password.
+    /// Handles a password login.
     pub(super) async fn by_password(&self, head: &Head, fields: &Fields) -> Response<Body> {
         let said = |name: &str| fields.get(name).map_or("", String::as_str);
         let (name, to) = (said("name").trim(), own_path(fields.get("page")));
@@ -106,25 +107,23 @@ impl Web {
         let place = known.or(from.map(Place::of)).unwrap_or(Place::Browser(0));
         if let Err(wait) = self.tries().begin(place) {
             let seconds = wait.as_secs() + 1;
-            let why = format!(
-                "too much was wrong that came from where you are; try again in {seconds} s, or use a link"
-            );
+            let why = format!("too many failed logins; try again in {seconds} s, or use a login link");
             return again(StatusCode::TOO_MANY_REQUESTS, &why);
         }
         let turn = self.tries().strangers.try_acquire();
         if known.is_none() && turn.is_err() {
-            let why = "too many are logging in at this moment; try again, or use a link";
+            let why = "too many concurrent logins; try again, or use a login link";
             return again(StatusCode::SERVICE_UNAVAILABLE, why);
         }
         match self.app().knows(name, said("password").to_owned()).await {
             Ok(Some(password)) => {
                 self.tries().end(place);
-                tracing::info!(name, ?from, "somebody has logged in to the web manager with a password");
+                tracing::info!(name, ?from, "password login to the web manager");
                 self.begin(&Session::by_password(name, &password, wall_now()), goes_to(to))
             }
             Ok(None) => {
-                tracing::warn!(name, ?from, "a wrong name or password for the web manager");
-                again(StatusCode::FORBIDDEN, "nobody of this name has this password")
+                tracing::warn!(name, ?from, "failed login to the web manager: wrong name or password");
+                again(StatusCode::FORBIDDEN, "wrong name or password")
             }
             Err(error) => again(StatusCode::INTERNAL_SERVER_ERROR, &error.to_string()),
         }

@@ -1,4 +1,4 @@
-//! Requests of browsers: what is asked for, and what is refused before anybody looks at it.
+//! Parses HTTP requests, and rejects those with a wrong host, a foreign origin or an oversized body.
 
 use std::{collections::BTreeMap, net::IpAddr, time::Duration};
 
@@ -8,19 +8,19 @@ use axum::{
 };
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode, utf8_percent_encode};
 
-/// No form here is nearly as large.
+/// In bytes; far above the size of any ordinary form.
 const LARGEST_FORM: usize = 16 << 10;
-/// Nobody needs longer to send one.
+/// The timeout for reading a form.
 const FORM_WITHIN: Duration = Duration::from_secs(10);
 
-/// Why a request is not answered, in words for who sent it.
+/// The status and message for a rejected request.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Refused(pub StatusCode, pub String);
 
-/// The fields of a form, or of what stands behind the `?` of an address.
+/// The fields of a form or a query string.
 pub type Fields = BTreeMap<String, String>;
 
-/// A text as a part of an address.
+/// Percent-encodes a URL component.
 #[must_use]
 pub fn quoted(text: &str) -> String {
     utf8_percent_encode(text, NON_ALPHANUMERIC).to_string()
@@ -30,13 +30,13 @@ fn unquoted(text: &str) -> String {
     percent_decode(text.as_bytes()).decode_utf8_lossy().into_owned()
 }
 
-/// Reads `a=b&c=d`, of which the last of each name counts.
+/// Parses `a=b&c=d`. The last value of a repeated name wins.
 #[must_use]
 pub fn fields(text: &str) -> Fields {
     pairs(text).into_iter().collect()
 }
 
-/// The same in its order, with all of a name.
+/// Parses `a=b&c=d`, keeping the order and repeated names.
 #[must_use]
 pub fn pairs(text: &str) -> Vec<(String, String)> {
     let pairs = text.split('&').filter(|pair| !pair.is_empty());
@@ -48,13 +48,13 @@ pub fn pairs(text: &str) -> Vec<(String, String)> {
         .collect()
 }
 
-/// The parts of a path.
+/// The decoded segments of a path.
 #[must_use]
 pub fn segments(path: &str) -> Vec<String> {
     path.split('/').filter(|part| !part.is_empty()).map(unquoted).collect()
 }
 
-/// By which name and port the browser asks.
+/// The requested host and port, in lower case.
 #[must_use]
 pub fn host(uri: &Uri, headers: &HeaderMap) -> Option<String> {
     let said = headers.get(header::HOST).and_then(|value| value.to_str().ok());
@@ -64,7 +64,7 @@ pub fn host(uri: &Uri, headers: &HeaderMap) -> Option<String> {
         .map(|host| host.to_lowercase())
 }
 
-/// The same without its port.
+/// Strips the port from a host.
 #[must_use]
 pub fn name_of(host: &str) -> &str {
     match host.strip_prefix('[') {
@@ -73,25 +73,25 @@ pub fn name_of(host: &str) -> &str {
     }
 }
 
-/// Whoever asks for another name was led here by somebody else's.
+/// Checks the requested host, against DNS rebinding.
 ///
 /// # Errors
-/// For names that are none of `known`; addresses are always right.
+/// If it is not an IP address, `localhost` or a name that `known` accepts.
 pub fn is_meant(host: Option<&str>, known: impl Fn(&str) -> bool) -> Result<(), Refused> {
     let name = host.map(name_of).unwrap_or_default();
     if name.parse::<IpAddr>().is_ok() || name == "localhost" || known(name) {
         return Ok(());
     }
     let text = format!(
-        "No server here is called {name:?}. Ask for it by its address, or add the name to TASUKI_WEB on every server."
+        "Unknown host name {name:?}. Use the server's address, or add the name to TASUKI_WEB on every server."
     );
     Err(Refused(StatusCode::MISDIRECTED_REQUEST, text))
 }
 
-/// Whether a form was sent by a page of this very server.
+/// Checks that a form is same-origin, against CSRF.
 ///
 /// # Errors
-/// For those of other sites, and where the browser does not say.
+/// If the origin is another site, or the browser does not send it.
 pub fn is_own(headers: &HeaderMap, host: &str) -> Result<(), Refused> {
     let said = |name| headers.get(name).and_then(|value| value.to_str().ok());
     let own = match said("origin") {
@@ -101,38 +101,38 @@ pub fn is_own(headers: &HeaderMap, host: &str) -> Result<(), Refused> {
     if own {
         return Ok(());
     }
-    let from = said("origin").unwrap_or("no page");
-    let text = format!("This was sent by {from}, and not by a page of https://{host}: nothing was done.");
+    let from = said("origin").unwrap_or("an unknown origin");
+    let text = format!("The request came from {from}, not from https://{host}: nothing was done.");
     Err(Refused(StatusCode::FORBIDDEN, text))
 }
 
 /// Reads a form.
 ///
 /// # Errors
-/// When it is none, too large, or does not come.
+/// If the body is not a form, is too large, or times out.
 pub async fn form(head: &Parts, body: Body) -> Result<Fields, Refused> {
     text(head, body, LARGEST_FORM).await.map(|text| fields(&text))
 }
 
-/// As [`form`], as it is sent, for one that may be larger.
+/// Like [`form`], but returns the raw body and takes a size limit.
 ///
 /// # Errors
-/// When it is none, too large, or does not come.
+/// If the body is not a form, is too large, or times out.
 pub async fn text(head: &Parts, body: Body, largest: usize) -> Result<String, Refused> {
     let kind =
         head.headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default();
     if !kind.starts_with("application/x-www-form-urlencoded") {
-        let text = "Only forms of these pages are read here.".to_owned();
+        let text = "The content type must be application/x-www-form-urlencoded.".to_owned();
         return Err(Refused(StatusCode::UNSUPPORTED_MEDIA_TYPE, text));
     }
     match tokio::time::timeout(FORM_WITHIN, to_bytes(body, largest)).await {
         Ok(Ok(bytes)) => Ok(String::from_utf8_lossy(&bytes).into_owned()),
         Ok(Err(_)) => {
-            let text = format!("The form is larger than {largest} bytes, or broke off.");
+            let text = format!("The form is larger than {largest} bytes, or incomplete.");
             Err(Refused(StatusCode::PAYLOAD_TOO_LARGE, text))
         }
         Err(_) => {
-            let text = format!("The form did not come within {} s.", FORM_WITHIN.as_secs());
+            let text = format!("The form did not arrive within {} s.", FORM_WITHIN.as_secs());
             Err(Refused(StatusCode::REQUEST_TIMEOUT, text))
         }
     }

@@ -1,4 +1,5 @@
-//! `/resource/NAME`: one resource: how it is on each server, what it is made of, what watches it, and what it printed.
+//! `/resource/NAME`: a resource's state on each server, its monitors, its configuration and its recent
+//! output.
 
 use maud::{Markup, html};
 use tasuki_core::{
@@ -43,7 +44,7 @@ pub async fn page(seen: &Seen<'_>, name: &str, is_open: bool) -> Result<Page, Ap
         Part { id: "monitors", content: monitors::of(seen, &name)? },
         Part { id: "keys", content: keys(seen, &name) },
     ];
-    // All servers are asked for what they have: once for each time that somebody asks.
+    // This queries every server, so it runs only on an explicit page load.
     if !is_open {
         let asked =
             Asked { name: name.clone(), server: None, lines: Some(PRINTED), since: WallTime(0), here: false };
@@ -58,7 +59,7 @@ fn how(seen: &Seen<'_>, view: &ResourceView) -> Markup {
         dl {
             dt { "Type" } dd { (view.type_name) }
             @if let Some(group) = &view.group { dt { "Group" } dd { (group_link(group)) } }
-            @if !view.enabled { dt { "Disabled" } dd { (Look::Aside.says("nothing starts it")) } }
+            @if !view.enabled { dt { "Disabled" } dd { (Look::Aside.says("will not be started")) } }
         }
         table.cards {
             thead { tr {
@@ -89,7 +90,7 @@ fn elsewhere(seen: &Seen<'_>, view: &ResourceView) -> Vec<ServerName> {
     servers
 }
 
-/// What the owner of an instance says of it.
+/// An instance's status as its owner reports it.
 fn said(seen: &Seen<'_>, unit: &GroupName, name: &ResourceName) -> Option<ResourceStatus> {
     let group = seen.status.groups.iter().find(|group| group.name == *unit)?;
     group.resources.iter().find(|resource| resource.name == *name).cloned()
@@ -97,7 +98,7 @@ fn said(seen: &Seen<'_>, unit: &GroupName, name: &ResourceName) -> Option<Resour
 
 fn row(seen: &Seen<'_>, view: &ResourceView, instance: &InstanceView) -> Markup {
     let said = said(seen, &instance.unit, &view.name);
-    // The four words of a resource's status leave out what failed.
+    // The four instance states do not distinguish failures, so prefer the owner's report.
     let state = match (instance.state, said.map(|said| said.state)) {
         (_, Some(state)) => state,
         (InstanceState::Online, None) => ResourceState::Online,
@@ -116,7 +117,7 @@ fn row(seen: &Seen<'_>, view: &ResourceView, instance: &InstanceView) -> Markup 
             }
             td data-label="State" {
                 (resource_state(state))
-                @if instance.target == Target::Offline { " " small { "not wanted" } }
+                @if instance.target == Target::Offline { " " small { "desired state: offline" } }
             }
             td data-label="Online since" { @if runs { (at(instance.last_restart)) } }
             td data-label="Detail" { (instance.details) }
@@ -144,7 +145,7 @@ fn instance_deeds(view: &ResourceView, instance: &InstanceView) -> Markup {
     }
 }
 
-/// What is done with a resource as a whole.
+/// The actions on the whole resource.
 fn deeds(seen: &Seen<'_>, view: &ResourceView) -> Markup {
     html! {
         @match &view.group {
@@ -166,7 +167,7 @@ fn deeds(seen: &Seen<'_>, view: &ResourceView) -> Markup {
     }
 }
 
-/// Why it is as it is, and what it waits for.
+/// The reasons for the resource's state, and its dependencies.
 fn because(seen: &Seen<'_>, view: &ResourceView) -> Result<Markup, AppError> {
     let state = seen.app.applied();
     let mut needs: Vec<ResourceName> = Vec::new();
@@ -202,7 +203,7 @@ fn because(seen: &Seen<'_>, view: &ResourceView) -> Result<Markup, AppError> {
     })
 }
 
-/// Its section of the configuration, without what is as by default.
+/// The resource's configuration, without default values.
 fn keys(seen: &Seen<'_>, name: &ResourceName) -> Markup {
     let config = seen.app.applied().config().map(|config| secrets::shown_to(seen.by, &config));
     let keys = config.and_then(|config| tasuki_config::resource_keys(&config, name)).unwrap_or_default();
@@ -223,13 +224,13 @@ fn output(name: &ResourceName, printed: &Printed) -> Markup {
         })
         .collect();
     html! {
-        h2 { "What it printed last" }
-        @if lines.is_empty() { p { "Nothing that is kept." } }
+        h2 { "Recent output" }
+        @if lines.is_empty() { p { "No output is stored." } }
         @else { pre tabindex="0" { (lines.concat()) } }
         @for note in &printed.notes { p { small { (note) } } }
         p {
-            a href={ "/resource/" (quoted(name.as_str())) } { "Read again" }
-            " · all of it, on a server: " code { "tasuki resource log " (name) }
+            a href={ "/resource/" (quoted(name.as_str())) } { "Reload" }
+            " · for the full log, run on a server: " code { "tasuki resource log " (name) }
         }
     }
 }

@@ -1,4 +1,4 @@
-//! `/server/NAME`: one server.
+//! `/server/NAME`: a server's state, groups and heartbeat paths.
 
 use maud::html;
 use tasuki_core::{ids::ServerName, membership::view::PathState};
@@ -22,7 +22,7 @@ pub fn page(seen: &Seen<'_>, name: &str) -> Result<Page, AppError> {
     let how = html! {
         dl {
             dt { "State" } dd { (server_state(server)) @if !note.is_empty() { ": " (note) } }
-            dt { "Vote" } dd { @if server.leader { "leads" } @else if server.voter { "votes" } @else { "has none" } }
+            dt { "Vote" } dd { @if server.leader { "leader" } @else if server.voter { "voter" } @else { "none" } }
             @if let Some(version) = &server.version { dt { "Version" } dd { (version) } }
             dt { "Groups" }
             dd {
@@ -33,23 +33,23 @@ pub fn page(seen: &Seen<'_>, name: &str) -> Result<Page, AppError> {
         @if seen.may_act() && server.kind == MemberKind::Server {
             p.acts {
                 @let fields = |word| [("do", word), ("server", name.as_str())];
-                @if server.standby { (deed("Give groups again to", name.as_str(), &fields("resume"))) }
+                @if server.standby { (deed("Resume", name.as_str(), &fields("resume"))) }
                 @else { (deed("Put on standby", name.as_str(), &fields("standby"))) }
                 @if server.state == ServerState::Up {
                     " " (deed("Stop Tasuki on", name.as_str(), &fields("shutdown")))
-                    " " (deed("Restart the machine", name.as_str(), &[&fields("shutdown")[..], &[("after", "reboot")]].concat()))
+                    " " (deed("Reboot", name.as_str(), &[&fields("shutdown")[..], &[("after", "reboot")]].concat()))
                 }
             }
         }
     };
     let paths = html! {
         h2 { "Heartbeat paths" }
-        @if here { p { "This server answers: the others know how its paths are." } }
-        @else if server.paths.is_empty() { p { "There is none from " (seen.status.seen_from) "." } }
+        @if here { p { "This server is serving the page. Ask another server for the paths to it." } }
+        @else if server.paths.is_empty() { p { "There is no path from " (seen.status.seen_from) "." } }
         @else {
             table.cards {
                 thead { tr {
-                    @for word in ["Network", "State", "Round trip", "Lost"] { th scope="col" { (word) } }
+                    @for word in ["Network", "State", "Round trip", "Packet loss"] { th scope="col" { (word) } }
                 } }
                 tbody { @for path in &server.paths {
                     @let look = match path.state {
@@ -63,7 +63,7 @@ pub fn page(seen: &Seen<'_>, name: &str) -> Result<Page, AppError> {
                         th scope="row" { (path.network) }
                         td data-label="State" { (look.says(path.state)) }
                         td data-label="Round trip" { (format!("{}.{:02} ms", path.latency_us / 1000, path.latency_us % 1000 / 10)) }
-                        td data-label="Lost" { (path.loss_percent) " %" }
+                        td data-label="Packet loss" { (path.loss_percent) " %" }
                     }
                 } }
             }

@@ -1,6 +1,6 @@
-//! Who has logged in. A session is a cookie for which the server vouches that began it: the others believe that, so
-//! that it outlives a failover, and none of them has to remember it. It ends after a shift, and at once when the
-//! certificate or password by which somebody came is good no more, or the server that vouches is no member any more.
+//! Login sessions. A session is a cookie signed by the server that started it. Every member accepts it, so it
+//! survives a failover and needs no server-side state. It ends after ten hours, or at once when its
+//! certificate or password becomes invalid or the signing server leaves the cluster.
 
 use std::{
     collections::BTreeMap,
@@ -22,35 +22,32 @@ use crate::{
     identity::{self, Voucher, is_good},
 };
 
-/// How long somebody stays logged in.
 const LASTS: Duration = Duration::from_secs(10 * 3600);
-/// How long a page may bring its session to another server.
+/// The lifetime of a token that moves a session to another server.
 const PASS_LASTS: Duration = Duration::from_secs(90);
-/// The browser keeps it for this very address, and shows it over TLS only.
+/// The `__Host-` prefix binds the cookie to this host and to TLS.
 const COOKIE_NAME: &str = "__Host-tasuki";
-/// By this the browser of somebody with a password is known again: what others guess is not held against it.
+/// Marks a browser that has logged in before, so that other clients' failed logins do not throttle it.
 const KNOWN_NAME: &str = "__Host-tasuki-known";
 const KNOWN_LASTS: Duration = Duration::from_secs(180 * 24 * 3600);
 
-/// What words are vouched for.
+/// The purposes of signed tokens. They are part of the signature: changing one invalidates its tokens.
 const SESSION: &str = "a session of the web manager";
 const PASS: &str = "a session that goes to another server";
 const KNOWN: &str = "a browser that somebody has logged in with";
 
-/// Somebody who has logged in.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Session {
     name: String,
     role: identity::Role,
     key: Option<Fingerprint>,
-    /// Since when the password is good by which they came.
+    /// When the password of this login was set. A new password ends the session.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     password: Option<WallTime>,
-    /// When it ends.
     pub until: WallTime,
 }
 
-/// A session on its way.
+/// A single-use token that moves a session to another server.
 #[derive(Serialize, Deserialize)]
 struct Pass {
     session: Session,
@@ -58,7 +55,7 @@ struct Pass {
     id: u64,
 }
 
-/// A browser with which somebody has logged in.
+/// The cookie of a browser that has logged in before.
 #[derive(Serialize, Deserialize)]
 struct Known {
     name: String,
@@ -66,11 +63,11 @@ struct Known {
     id: u64,
 }
 
-/// Begins and checks sessions.
+/// Issues and verifies sessions.
 #[derive(Debug)]
 pub struct Sessions {
     voucher: Voucher,
-    /// Passes that were used here, until they end by themselves.
+    /// The tokens already used on this server, kept until they expire.
     used: Mutex<BTreeMap<u64, WallTime>>,
 }
 
@@ -79,33 +76,32 @@ fn after(now: WallTime, span: Duration) -> WallTime {
 }
 
 impl Session {
-    /// For who comes by a link; `None` where they have no role.
+    /// A session from a login link; `None` if the caller has no role.
     #[must_use]
     pub fn of(guest: Guest, now: WallTime) -> Option<Self> {
         let role = identity::Role::parse(guest.by.role.word())?;
         Some(Self { name: guest.by.name, role, key: guest.key, password: None, until: after(now, LASTS) })
     }
 
-    /// For who has shown that they know their password.
+    /// A session from a verified password.
     #[must_use]
     pub fn by_password(name: &str, known: &Password, now: WallTime) -> Self {
         let (role, password) = (known.role, Some(known.since));
         Self { name: name.to_owned(), role, key: None, password, until: after(now, LASTS) }
     }
 
-    /// As the service layer knows them.
     #[must_use]
     pub fn caller(&self) -> Caller {
         Caller { name: self.name.clone(), role: self.role.into() }
     }
 
-    /// Why it is good no more.
+    /// Why the session is no longer valid, if it is not.
     fn over(&self, registry: &State, now: WallTime) -> Option<String> {
         if self.until <= now {
-            return Some("your session has ended".to_owned());
+            return Some("your session has expired".to_owned());
         }
         if self.password.is_some() && registry.password(&self.name).map(|now| now.since) != self.password {
-            return Some("your password is another one now, or was taken back".to_owned());
+            return Some("your password was changed or withdrawn".to_owned());
         }
         let key = self.key.as_ref()?;
         let name = self.name.strip_suffix(BY_CERTIFICATE).unwrap_or(&self.name).to_owned();
@@ -116,7 +112,6 @@ impl Session {
 }
 
 impl Sessions {
-    /// For what this server vouches for.
     #[must_use]
     pub fn new(voucher: Voucher) -> Self {
         Self { voucher, used: Mutex::default() }
@@ -132,16 +127,16 @@ impl Sessions {
         Ok(self.voucher.vouch(purpose, &content)?)
     }
 
-    /// The header that begins a session in the browser.
+    /// The `Set-Cookie` value that starts a session.
     ///
     /// # Errors
-    /// When this server cannot vouch for it.
+    /// If signing fails.
     pub fn cookie(&self, session: &Session) -> Result<String, AppError> {
         let seconds = session.until.0.saturating_sub(wall_now().0) / 1000;
         Ok(set(COOKIE_NAME, &self.vouch(SESSION, session)?, seconds))
     }
 
-    /// The header by which the browser is known again, for who has a password.
+    /// The `Set-Cookie` value that marks a browser as known; only for users with a password.
     pub fn known_cookie(&self, session: &Session, registry: &State) -> Option<String> {
         registry.password(&session.name)?;
         let until = after(wall_now(), KNOWN_LASTS);
@@ -149,16 +144,16 @@ impl Sessions {
         Some(set(KNOWN_NAME, &self.vouch(KNOWN, &known).ok()?, KNOWN_LASTS.as_secs()))
     }
 
-    /// The number of a browser with which this person has logged in before.
+    /// The browser's id, if this user has logged in with it before.
     pub fn knows(&self, headers: &HeaderMap, name: &str, registry: &State) -> Option<u64> {
         let known: Known = self.vouched(KNOWN, cookie(headers, KNOWN_NAME)?, registry).ok()?;
         (known.name == name && known.until > wall_now()).then_some(known.id)
     }
 
-    /// The session that a browser shows.
+    /// The session in a request's cookie.
     ///
     /// # Errors
-    /// Why there is none; nothing where there never was one.
+    /// Why the session is invalid; `None` if there is no cookie.
     pub fn shown(
         &self,
         headers: &HeaderMap,
@@ -168,43 +163,43 @@ impl Sessions {
         let text = cookie(headers, COOKIE_NAME).ok_or(None)?;
         let session: Session = self
             .vouched(SESSION, text, registry)
-            .map_err(|why| Some(format!("your session is not good: {why}")))?;
+            .map_err(|why| Some(format!("your session is invalid: {why}")))?;
         match session.over(registry, now) {
             None => Ok(session),
             why => Err(why),
         }
     }
 
-    /// Whether it is good still.
+    /// Checks that a session is still valid.
     ///
     /// # Errors
-    /// Why not.
+    /// Why it is not.
     pub fn lasts(&self, session: &Session, registry: &State) -> Result<(), String> {
         session.over(registry, wall_now()).map_or(Ok(()), Err)
     }
 
-    /// What a page shows another server to go on there.
+    /// Issues a token with which a page continues its session on another server.
     ///
     /// # Errors
-    /// When this server cannot vouch for it.
+    /// If signing fails.
     pub fn pass(&self, session: &Session) -> Result<String, AppError> {
         let until = after(wall_now(), PASS_LASTS);
         self.vouch(PASS, &Pass { session: session.clone(), until, id: rand::random() })
     }
 
-    /// The session that such a page brings; each of them once.
+    /// Redeems such a token, once on each server.
     ///
     /// # Errors
-    /// Why it does not go on here.
+    /// If the token or its session is invalid, expired or already used.
     pub fn passed(&self, text: &str, registry: &State, now: WallTime) -> Result<Session, String> {
         let pass: Pass = self.vouched(PASS, text, registry)?;
         if pass.until <= now {
-            return Err("the page was without an answer for too long".to_owned());
+            return Err("the page was disconnected for too long".to_owned());
         }
         let mut used = self.used.lock().unwrap_or_else(PoisonError::into_inner);
         used.retain(|_, until| *until > now);
         if used.insert(pass.id, pass.until).is_some() {
-            return Err("it has been used".to_owned());
+            return Err("the token that moves your session was already used".to_owned());
         }
         match pass.session.over(registry, now) {
             None => Ok(pass.session),
@@ -213,7 +208,7 @@ impl Sessions {
     }
 }
 
-/// The header that ends a session in the browser.
+/// The `Set-Cookie` value that ends a session.
 #[must_use]
 pub fn forget() -> String {
     set(COOKIE_NAME, "", 0)

@@ -1,5 +1,5 @@
-//! Whether this server has a web manager, and where. It is off until somebody asks for it, here or by `[web]` in the
-//! configuration: an upgrade opens no port.
+//! Whether and where this server runs the web manager. It is off unless `TASUKI_WEB` or `[web]` enables it,
+//! so that an upgrade opens no port.
 
 use std::{
     env,
@@ -13,21 +13,21 @@ use tasuki_core::{
 
 use super::listen::place;
 
-/// How this server is told, in `/etc/default/tasuki` for example.
+/// The environment variable, set in `/etc/default/tasuki` for example.
 pub const VARIABLE: &str = "TASUKI_WEB";
-/// Where it listens when nobody says otherwise.
+/// The default port.
 pub const PORT: u16 = 29003;
 
-/// Where the web manager is reached.
+/// The settings from `TASUKI_WEB`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WebSettings {
-    /// On every address of this server.
+    /// The port, on every address of this server.
     pub port: u16,
-    /// Addresses besides, which may float: there it answers as soon as the server has them.
+    /// Additional addresses, which may float: they work as soon as the server has them.
     pub addresses: Vec<IpAddr>,
-    /// Names by which browsers ask for it, besides those of the servers.
+    /// Accepted host names, besides the servers' names.
     pub names: Vec<String>,
-    /// This server was told to have one; otherwise it has one while the configuration gives it an address.
+    /// `TASUKI_WEB` enables it. Otherwise it runs only while the configuration gives it a floating address.
     pub always: bool,
 }
 
@@ -38,10 +38,10 @@ impl Default for WebSettings {
 }
 
 impl WebSettings {
-    /// As this process was told; `None` where it is to have none.
+    /// Reads the environment; `None` if the web manager is off.
     ///
     /// # Errors
-    /// When a part of it means nothing.
+    /// If the variable is invalid.
     pub fn of_this_server() -> Result<Option<Self>, String> {
         match env::var(VARIABLE) {
             Ok(text) => Self::parse(&text),
@@ -50,7 +50,7 @@ impl WebSettings {
         }
     }
 
-    /// Where links lead: to the address that clients of this server use, where there is one.
+    /// The base URL for links: the server's address on a public network, if it has one.
     #[must_use]
     pub fn place(&self, config: &ClusterConfig, me: &ServerName) -> String {
         let own = config.servers.get(me).map(|server| &server.addresses);
@@ -94,7 +94,7 @@ fn is_name(part: &str) -> bool {
 
 fn meaningless(part: &str) -> String {
     format!(
-        "{VARIABLE}: {part:?} means nothing here; write on, or off, or a port, addresses and names: \
+        "{VARIABLE}: {part:?} is invalid; use on, off, or a port, addresses and names: \
          `29003 192.0.2.10 cluster.example.com`"
     )
 }
@@ -122,7 +122,7 @@ mod tests {
         assert_eq!(settings.names, ["cluster.example.com"]);
         for wrong in ["0", "99999", "on off", "a/b", "https://x", "192.0.2.10:443"] {
             let why = WebSettings::parse(wrong).unwrap_err();
-            assert!(why.contains(VARIABLE) && why.contains("means nothing"), "{why}");
+            assert!(why.contains(VARIABLE) && why.contains("is invalid"), "{why}");
         }
     }
 }

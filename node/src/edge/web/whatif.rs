@@ -1,4 +1,4 @@
-//! `/whatif`: what would follow if servers were lost. Changes nothing.
+//! `/whatif`: simulates the loss of servers. It changes nothing.
 
 use maud::{Markup, html};
 use tasuki_core::ids::ServerName;
@@ -17,25 +17,25 @@ use crate::{
     cli::plan::happens,
 };
 
-/// Before the name of a server that is ticked.
+/// The prefix of each server's checkbox name.
 const OFF: &str = "off.";
 
 pub async fn page(seen: &Seen<'_>, fields: &Fields) -> Result<Page, AppError> {
     let ticked = fields.keys().filter_map(|field| field.strip_prefix(OFF).map(ServerName::new));
     let off: Vec<ServerName> = ticked.collect();
     let choice = html! {
-        p { "Nothing here changes anything." }
+        p { "This is a simulation: nothing is changed." }
         form.suppose method="get" action="/whatif" {
             fieldset {
-                legend { "Switched off, all at once" }
+                legend { "Servers that fail together" }
                 @for server in seen.servers().filter(|server| server.state == ServerState::Up) {
                     label {
                         input type="checkbox" name={ (OFF) (server.name) } checked[off.contains(&server.name)];
-                        " " (server.name) @if server.leader { small { " leads" } }
+                        " " (server.name) @if server.leader { small { " leader" } }
                     }
                 }
             }
-            button { "Show what follows" }
+            button { "Simulate" }
         }
     };
     let content = if off.is_empty() {
@@ -52,17 +52,17 @@ pub async fn page(seen: &Seen<'_>, fields: &Fields) -> Result<Page, AppError> {
 
 fn each_loss(rows: &[MatrixRow]) -> Markup {
     html! {
-        h2 { "If one thing is lost" }
+        h2 { "Single failures" }
         table.cards {
-            thead { tr { @for word in ["Lost", "Not running then", "What happens"] { th scope="col" { (word) } } } }
+            thead { tr { @for word in ["Failure", "Groups offline", "Effect"] { th scope="col" { (word) } } } }
             tbody { @for row in rows {
                 tr {
                     th scope="row" { (row.loss) }
-                    td data-label="Not running then" {
-                        @if row.down.is_empty() { (Look::Good.says("nothing")) }
+                    td data-label="Groups offline" {
+                        @if row.down.is_empty() { (Look::Good.says("none")) }
                         @else { (Look::Bad.says("")) " " @for group in &row.down { (group_link(group)) " " } }
                     }
-                    td data-label="What happens" { (happens(row)) }
+                    td data-label="Effect" { (happens(row)) }
                 }
             } }
         }

@@ -1,5 +1,5 @@
-//! What agents of resources can be told, by what they say of themselves: a field for each parameter, and what is wrong
-//! at each. An agent that is not on the machine that answers has one field for all.
+//! Form fields and validation for the parameters of OCF agents, from their metadata. An agent that is not
+//! installed on this machine gets a single field for all parameters.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -19,17 +19,17 @@ use crate::{
     edge::system::ocf::{against, installed, not_there},
 };
 
-/// So long holds what an agent has said: each pause of somebody who types asks for the page anew.
+/// How long metadata is cached: every pause in typing requests the page again.
 const KEPT: Duration = Duration::from_secs(60);
-/// More types nobody tries in that time.
+/// The most cached types; the cache is cleared when it is full.
 const MOST: usize = 200;
 
-/// What an agent can be told, or why that is not known.
+/// An agent's parameters, or why they could not be read.
 type Said = Result<Arc<[AttributeView]>, String>;
 
 static LAST: Mutex<BTreeMap<String, (Instant, Said)>> = Mutex::new(BTreeMap::new());
 
-/// The agents of which a text speaks.
+/// The metadata of the agents that a configuration uses.
 #[derive(Default)]
 pub struct Agents(BTreeMap<String, Said>);
 
@@ -46,7 +46,7 @@ fn types(text: &str) -> BTreeSet<String> {
 }
 
 impl Agents {
-    /// Asks those of this text, unless they have answered a moment ago.
+    /// Queries the agents that `text` uses, unless their metadata is cached.
     pub async fn of<F>(text: &str, ask: impl Fn(TypeName) -> F) -> Self
     where
         F: Future<Output = Result<Vec<AttributeView>, String>>,
@@ -112,7 +112,7 @@ impl Agents {
         fields
     }
 
-    /// What the agents have against what the text tells them.
+    /// Validates the configured parameters against the agents' metadata.
     pub fn notes(&self, written: &Written<'_>) -> Vec<Note> {
         resources(written).into_iter().flat_map(|place| self.against(written, place)).collect()
     }

@@ -1,5 +1,5 @@
-//! The builder without a cluster: `tasuki config build` answers on this machine only, and writes a file, with the
-//! scripts beside it. Who has the word in its link may come in, as nobody else can know it.
+//! The standalone builder, `tasuki config build`: listens on loopback and writes a configuration file and its
+//! scripts. A random token in the URL is the only access control.
 
 use std::{
     convert::Infallible,
@@ -44,24 +44,23 @@ use crate::{
     },
 };
 
-/// What the file may be called in its folder; the last one is the name of a new one.
+/// The file names to look for in a directory. A new file gets the last one.
 const NAMES: [&str; 3] = ["clp.conf", "clf.conf", "cluster.toml"];
-/// Who connects says what they want within this time.
+/// The timeout for reading request headers.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// Larger is no configuration.
 const LARGEST_FILE: u64 = 256 << 10;
 
-/// A file, and the word that leads to it.
+/// The file being edited, and the token in its URL.
 pub struct Alone {
     path: PathBuf,
     word: String,
 }
 
 impl Alone {
-    /// For a file, or for that of a folder; neither has to be there yet.
+    /// Edits the file `path`, or the configuration in the directory `path`. Neither has to exist yet.
     ///
     /// # Errors
-    /// For a file that is there and is no text.
+    /// If the file exists but is too large or cannot be read as text.
     pub fn new(path: &Path) -> Result<Self, AppError> {
         let is_file = path.is_file() || path.extension().is_some_and(|end| end == "toml" || end == "conf");
         let path = match is_file {
@@ -77,28 +76,27 @@ impl Alone {
         Ok(alone)
     }
 
-    /// The file that is written.
     pub fn file(&self) -> &Path {
         &self.path
     }
 
-    /// Listens on this machine only; 0 is any port that is free.
+    /// Listens on loopback, and returns the URL. Port 0 picks a free port.
     ///
     /// # Errors
-    /// When somebody has that port.
+    /// If the port cannot be bound.
     pub async fn listen(&self, port: u16) -> Result<(TcpListener, String), AppError> {
-        let busy = |error| AppError::Failed(format!("port {port} of this machine cannot be opened: {error}"));
+        let busy = |error| AppError::Failed(format!("cannot listen on local port {port}: {error}"));
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await.map_err(busy)?;
         let address = listener.local_addr().map_err(busy)?;
         Ok((listener, format!("http://{address}/{}", self.word)))
     }
 
-    /// Answers until the program ends.
+    /// Serves until the process exits.
     pub async fn serve(self, listener: TcpListener) {
         let alone = std::sync::Arc::new(self);
         loop {
             let Ok((stream, _)) = listener.accept().await else {
-                // Too many files are open: that passes.
+                // Usually too many open files, which is transient.
                 tokio::time::sleep(Duration::from_millis(100)).await;
                 continue;
             };
@@ -111,7 +109,7 @@ impl Alone {
             tokio::spawn(async move {
                 let mut builder = Builder::new(TokioExecutor::new());
                 builder.http1().timer(TokioTimer::new()).header_read_timeout(PATIENCE);
-                // However it ends, nobody is there to hear why.
+                // A connection error has no recipient.
                 let _ = builder.serve_connection(TokioIo::new(stream), answering).await;
             });
         }
@@ -123,7 +121,7 @@ impl Alone {
         B::Error: Into<axum::BoxError>,
     {
         let (head, body) = request.into_parts();
-        // A name that leads here belongs to somebody else's page.
+        // Guards against DNS rebinding.
         if let Err(refused) =
             requests::is_meant(requests::host(&head.uri, &head.headers).as_deref(), |_| false)
         {
@@ -133,7 +131,7 @@ impl Alone {
         let segments: Vec<&str> = segments.iter().map(String::as_str).collect();
         match (&head.method, &segments[..]) {
             (&Method::GET | &Method::HEAD, ["icon.svg"]) => file("image/svg+xml", ICON),
-            // It is for pages that follow a cluster.
+            // Live updates need a cluster.
             (&Method::GET | &Method::HEAD, ["live.js"]) => file("text/javascript; charset=utf-8", ""),
             (&Method::GET | &Method::HEAD, [word]) if *word == self.word => match self.text() {
                 Ok(text) => {
@@ -185,27 +183,27 @@ impl Alone {
         self.path.parent().unwrap_or(Path::new("/"))
     }
 
-    /// What the file has; nothing where it is not there yet.
+    /// The file's content; empty if it does not exist.
     fn text(&self) -> Result<String, AppError> {
         let fault = |why: String| AppError::File(format!("{}: {why}", self.path.display()));
         match fs::metadata(&self.path) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(String::new()),
             Ok(meta) if meta.len() > LARGEST_FILE => {
-                return Err(fault(format!("{} bytes are too many to be built in a page", meta.len())));
+                return Err(fault(format!("the file is too large for the builder ({} bytes)", meta.len())));
             }
             _ => {}
         }
         fs::read_to_string(&self.path).map_err(|error| fault(error.to_string()))
     }
 
-    /// Writes the file and the scripts that were changed, and says which.
+    /// Writes the file and the changed scripts, and returns their paths.
     fn save(&self, draft: &mut Draft) -> Result<Vec<String>, String> {
         let old = self.text().map_err(|error| error.to_string())?;
         let seen = super::digest(&old);
         if seen != draft.seen && !same(&old, &draft.text) {
             draft.seen = seen;
             return Err(format!(
-                "{} was changed by somebody else since you began. Nothing was saved; save once more to replace it.",
+                "{} has changed on disk since you opened it. Nothing was saved; save again to overwrite it.",
                 self.path.display()
             ));
         }
@@ -218,9 +216,9 @@ impl Alone {
             scripts::write(&file, text, 0o755).map_err(|error| format!("{}: {error}", file.display()))?;
             saved.push(file.display().to_string());
         }
-        // Lines end as they did.
+        // Preserves the line endings.
         let text = if old.contains("\r\n") { draft.text.replace('\n', "\r\n") } else { draft.text.clone() };
-        // There may be passwords in it.
+        // The file may contain passwords.
         scripts::write(&self.path, &text, 0o600)
             .map_err(|error| format!("{}: {error}", self.path.display()))?;
         draft.scripts.clear();
@@ -257,13 +255,13 @@ impl Alone {
         super::super::page(StatusCode::OK, frame("Build a configuration · Tasuki", body))
     }
 
-    /// Scripts that are not here. They may be on the servers: nobody has to correct that here.
+    /// Reports missing scripts, as warnings only: they may exist on the servers.
     fn lacking(&self, draft: &Draft, loaded: &Loaded) -> Vec<Note> {
         let errors = loaded.check_scripts(self.folder()).err();
         let written = Written::read(&draft.text);
         let problems = errors.iter().flat_map(|errors| errors.problems());
         let notes = problems.map(|problem| Note { warning: true, ..Note::of(problem, written.as_ref()) });
-        // Those that come with the file.
+        // Ignores scripts that will be saved with the file.
         notes.filter(|note| draft.scripts.keys().all(|path| !note.text.contains(path.as_str()))).collect()
     }
 
@@ -271,21 +269,21 @@ impl Alone {
         let file = self.path.display();
         html! {
             @if is_right {
-                p { "Save it, and then, on a server:" }
+                p { "Save the file, then run on a server:" }
                 pre { code {
                     "tasuki config check " (file)
                     "\ntasuki cluster init --config " (file) " --server NAME   # a new cluster"
-                    "\ntasuki config push " (file) "   # one that runs"
+                    "\ntasuki config push " (file) "   # a running cluster"
                 } }
             } @else {
-                p { (Look::Bad.says("There are mistakes: they stand with the file, and at their fields.")) " It can be saved all the same, and gone on with later." }
+                p { (Look::Bad.says("The configuration has errors. They are shown below the file and at their fields.")) " You can still save it and continue later." }
             }
             p { button.go name="go" value="finish" { "Save " (file) } }
         }
     }
 }
 
-/// Whether two texts differ in their line ends at most.
+/// Whether two texts are equal apart from line endings.
 fn same(one: &str, other: &str) -> bool {
     one.lines().eq(other.lines())
 }
@@ -317,7 +315,7 @@ mod tests {
         // Somebody else writes it, with other line ends.
         fs::write(alone.file(), "[cluster]\r\nname = \"x\"\r\n").unwrap();
         let refused = sent(&alone, "[cluster]\nname = \"y\"\n", &first.seen, &[]);
-        assert!(refused.waiting[0].1.contains("somebody else"), "{refused:?}");
+        assert!(refused.waiting[0].1.contains("changed on disk"), "{refused:?}");
         let again = sent(&alone, "[cluster]\nname = \"y\"\n", &refused.seen, &[]);
         assert_eq!(again.waiting[0].0, "true");
         assert_eq!(fs::read_to_string(alone.file()).unwrap(), "[cluster]\r\nname = \"y\"\r\n");

@@ -1,12 +1,12 @@
 "use strict";
-// Keeps the fields and the text in step while somebody types. Without it, each button does.
+// Keeps the fields and the text in sync during typing. Without this script, each button does that.
 (() => {
   const form = document.getElementById("build");
   if (!form) return;
   const QUIET = 400; // ms without a key
   let turn = 0, timer;
 
-  // One control of a form; a box by its value.
+  // Finds the matching control in a form; a checkbox also by its value.
   const same = (root, one) =>
     [...root.elements].find((other) => other.name === one.name && other.type === one.type && (one.type !== "checkbox" || other.value === one.value));
   const names = (root) => [...root.querySelectorAll(".forms [name]")].map((one) => one.name + one.type).join("\n");
@@ -14,10 +14,10 @@
   function take(next) {
     const active = document.activeElement;
     for (const id of ["lines", "wrong"]) {
-      document.getElementById(id).innerHTML = next.querySelector("#" + id).innerHTML; // made and escaped by the server
+      document.getElementById(id).innerHTML = next.querySelector("#" + id).innerHTML; // rendered and escaped by the server
     }
     form.elements.file.rows = next.elements.file.rows;
-    if ("torn" in next.dataset) return; // the fields are as they were
+    if ("torn" in next.dataset) return; // invalid TOML: keep the fields
     if (active !== form.elements.file) form.elements.file.value = next.elements.file.value;
     for (const count of next.querySelectorAll("[data-count]")) {
       form.querySelector(`[data-count="${count.dataset.count}"]`).innerHTML = count.innerHTML;
@@ -56,7 +56,7 @@
       const answer = await fetch(form.action.split("#")[0], { method: "POST", body });
       const page = new DOMParser().parseFromString(await answer.text(), "text/html");
       const next = page.getElementById("build");
-      // What was typed meanwhile is newer.
+      // Drops the response if there has been newer input.
       if (answer.ok && next && own === turn) take(next);
     } catch { /* the next key, or a button, tries again */ }
   }

@@ -1,5 +1,5 @@
-//! The last step on a cluster: what would change against what is in force, what becomes of each group, and a button
-//! for exactly that. It goes the way of `tasuki config push`.
+//! The builder's last step on a cluster: shows the diff against the active configuration and the effect on
+//! each group, then pushes exactly that, as `tasuki config push` does.
 
 use axum::{body::Body, http::Response};
 use maud::{Markup, html};
@@ -27,17 +27,16 @@ use crate::{
     },
 };
 
-/// Where the page is.
 const HERE: &str = "/config/build";
 
-/// Begins with the configuration in force.
+/// Starts from the active configuration.
 pub async fn begin(seen: &Seen<'_>) -> Result<Page, AppError> {
     let shown = seen.app.config_show(seen.by).await?;
     Ok(page(seen, Draft::new(shown.text, String::new()), html! {}).await)
 }
 
 impl Web {
-    /// Answers a form of the builder.
+    /// Handles a submitted builder form.
     pub(in crate::edge::web) async fn build(&self, by: &Caller, typed: Typed, host: &str) -> Response<Body> {
         let mut draft = Draft::read(typed, false);
         if draft.wish == Wish::Take {
@@ -52,7 +51,7 @@ impl Web {
             let made = page(&seen, draft, said).await;
             Ok::<_, AppError>(document(&seen, &made, HERE, &self.others(host)))
         };
-        // What no quorum confirms is shown too: what was typed is in the page.
+        // Renders even without quorum, because the page holds the user's input.
         match crate::app::old::answered(true, making).await.0 {
             Ok(markup) => super::super::page(axum::http::StatusCode::OK, markup),
             Err(error) => self.failed(by, &error, HERE, host).await,
@@ -77,7 +76,7 @@ async fn page(seen: &Seen<'_>, mut draft: Draft, said: Markup) -> Page {
             markup
         }
         (Step::Finish, None) => {
-            html! { p { (Look::Bad.says("There are mistakes: they stand with the file, and at their fields.")) } }
+            html! { p { (Look::Bad.says("The configuration has errors. They are shown below the file and at their fields.")) } }
         }
         _ => html! {},
     };
@@ -95,11 +94,11 @@ async fn page(seen: &Seen<'_>, mut draft: Draft, said: Markup) -> Page {
     Page { is_live: false, ..Page::new("Build the configuration", vec![part]) }
 }
 
-/// What a push of this text would do now.
+/// The dry run of a push.
 struct Planned {
     push: Push,
     plan: Plan,
-    /// The same for two in which the same would happen.
+    /// Equal for dry runs with the same effect.
     digest: String,
 }
 
@@ -108,7 +107,7 @@ async fn planned(app: &App, by: &Caller, text: &str, loaded: &Loaded) -> Result<
     let push = app.config_push(by, text, "", true).await?;
     let supposed = Supposed { config: Some(loaded.config.clone()), ..Supposed::default() };
     let plan = app.plan_forecast(by, &supposed).await?;
-    // Not when: that differs by how long things took last time.
+    // Omits the times, which vary with past measurements.
     let steps: Vec<_> = plan.steps.iter().map(|step| (&step.kind, &step.group, &step.server)).collect();
     let told = format!("{text}\n{steps:?} {:?} {:?} {}", push.consequences, plan.down, plan.ending);
     Ok(Planned { push, plan, digest: super::digest(&told) })
@@ -120,21 +119,21 @@ async fn last_step(seen: &Seen<'_>, draft: &Draft, loaded: &Loaded) -> (String, 
         Err(error) => return (String::new(), failure(&error)),
     };
     if now == draft.text {
-        return (String::new(), html! { p { (Look::Good.says("This is the configuration in force.")) } });
+        return (String::new(), html! { p { (Look::Good.says("This is the active configuration.")) } });
     }
     let difference = html! {
-        h3 { "What is different" }
-        pre.difference tabindex="0" { (unified(&now, &draft.text, "in force", "here")) }
+        h3 { "Changes" }
+        pre.difference tabindex="0" { (unified(&now, &draft.text, "active", "draft")) }
     };
     match planned(seen.app, seen.by, &draft.text, loaded).await {
         Ok(Planned { push, plan, digest }) => {
             let markup = html! {
                 (difference)
-                h3 { "What follows" }
+                h3 { "Effect" }
                 (consequences(&push))
                 (follows::outcome(&plan))
                 (follows::steps(&plan))
-                h3 { "What the servers say" }
+                h3 { "Result on each server" }
                 (answers(&push))
                 p { button.go name="go" value="finish" { "Push this configuration" } }
             };
@@ -144,7 +143,7 @@ async fn last_step(seen: &Seen<'_>, draft: &Draft, loaded: &Loaded) -> (String, 
     }
 }
 
-/// Makes the text the cluster's, when what follows is still what was shown.
+/// Pushes the draft, if its effect is still the one that was shown.
 async fn finish(app: &App, by: &Caller, mut draft: Draft) -> (Draft, Markup) {
     draft.step = Step::Finish;
     let (_, Some(loaded)) = notes::read(&draft.text) else { return (draft, html! {}) };
@@ -153,7 +152,7 @@ async fn finish(app: &App, by: &Caller, mut draft: Draft) -> (Draft, Markup) {
             Ok(planned) if planned.digest == draft.seen => {
                 app.config_push(by, &draft.text, "", false).await.map(Some)
             }
-            // The page says what is wrong with the plan.
+            // The page reports a failed dry run.
             Ok(_) | Err(_) => Ok(None),
         }
     };
@@ -161,8 +160,8 @@ async fn finish(app: &App, by: &Caller, mut draft: Draft) -> (Draft, Markup) {
         Ok(None) => {
             let said = html! {
                 p.changed role="alert" {
-                    (Look::Caution.says("This has changed since you looked."))
-                    " Nothing was pushed. What would happen now, is below."
+                    (Look::Caution.says("The plan has changed since it was shown."))
+                    " Nothing was pushed. The current plan is below."
                 }
             };
             (draft, said)
@@ -175,7 +174,7 @@ async fn finish(app: &App, by: &Caller, mut draft: Draft) -> (Draft, Markup) {
                     (answers(&push))
                 }
             };
-            // With the line that says where it comes from.
+            // Reloads the text, for the line that records its revision.
             if let Ok(shown) = app.config_show(by).await {
                 draft.text = shown.text;
             }
@@ -185,10 +184,10 @@ async fn finish(app: &App, by: &Caller, mut draft: Draft) -> (Draft, Markup) {
     }
 }
 
-/// What the push does to what runs.
+/// The effect of the push on running resources.
 pub fn consequences(push: &Push) -> Markup {
     html! {
-        @if push.consequences.is_empty() { p { "Nothing that runs is touched by what was changed." } }
+        @if push.consequences.is_empty() { p { "The changes affect no running resource." } }
         @else {
             ul { @for one in &push.consequences {
                 li { strong { (one.group) } @if !one.resource.is_empty() { ", " (one.resource) } ": " (one.says()) }
@@ -197,7 +196,7 @@ pub fn consequences(push: &Push) -> Markup {
     }
 }
 
-/// What each server says to it.
+/// The result of the push on each server.
 pub fn answers(push: &Push) -> Markup {
     html! {
         ul { @for one in &push.servers {

@@ -1,5 +1,5 @@
-//! A configuration that somebody is working on: what was typed into fields goes into the text, and then what their
-//! button says is done. What cannot go there yet, because the text is no TOML, waits in the form.
+//! A configuration being edited. Applies the submitted fields to the text, then the action of the pressed
+//! button. While the text is not valid TOML, field edits stay pending in the form.
 
 use std::collections::BTreeMap;
 
@@ -10,58 +10,56 @@ use super::{
     steps::Step,
 };
 
-/// What a form sends, in its order.
+/// The submitted form fields, in order.
 pub type Typed = Vec<(String, String)>;
 
-/// What a button does beside putting into the text what was typed.
+/// The action of a button, after the fields have been applied to the text.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Wish {
-    /// Nothing.
     #[default]
     Stay,
-    /// The text is wanted as a file.
+    /// Download the text as a file.
     Take,
-    /// The text is done: it is written into its file, or pushed.
+    /// Save or push the text.
     Finish,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Draft {
-    /// All there is.
+    /// The configuration file: the single source of truth.
     pub text: String,
     pub step: Step,
-    /// The section whose form is open, where there are many.
+    /// The expanded section, in a long list.
     pub open: Option<Place>,
-    /// It has just come.
+    /// The open section has just been added.
     pub is_new: bool,
-    /// What was typed while the text was no TOML.
+    /// Field edits that are pending because the text is not valid TOML.
     pub waiting: Typed,
-    /// Scripts beside the file that were changed here, by their paths from there.
+    /// Edited scripts, by path relative to the configuration file.
     pub scripts: BTreeMap<String, String>,
-    /// What others call sections whose own names they cannot use yet.
+    /// The names that references still use for renamed sections whose new names are empty or taken.
     called: BTreeMap<Place, String>,
-    /// What the page was made from: see `deliver` and `alone`.
+    /// A digest of the state that the page was rendered from: see `deliver` and `alone`.
     pub seen: String,
     pub wish: Wish,
 }
 
-/// The name of a field in a form; `was` has what it was when the page was made.
+/// The name of a form control. The prefix `was` marks the value that the page was rendered with.
 pub fn name(word: &str, place: Place, key: &str) -> String {
     format!("{word} {place} {key}")
 }
 
-/// As files have it; browsers send other line ends.
+/// Converts the browser's line endings to LF.
 fn plain(text: &str) -> String {
     text.replace("\r\n", "\n").replace('\r', "\n")
 }
 
 impl Draft {
-    /// Begins with a text.
     pub fn new(text: String, seen: String) -> Self {
         Self { text, seen, ..Self::default() }
     }
 
-    /// What a form makes of it. `beside`: there is a folder for scripts.
+    /// Builds the draft from a submitted form. `beside`: there is a directory for scripts.
     pub fn read(typed: Typed, beside: bool) -> Self {
         let typed: Typed = typed.into_iter().map(|(name, value)| (name, plain(&value))).collect();
         let one =
@@ -88,7 +86,7 @@ impl Draft {
         draft
     }
 
-    /// Puts into the text what was changed in the form.
+    /// Applies the changed fields to the text.
     fn fill(&mut self, typed: &Typed, beside: bool) {
         let key = |name: &str, word: &str| {
             let (place, key) = name.strip_prefix(word)?.split_once(' ')?;
@@ -128,7 +126,7 @@ impl Draft {
                 };
                 self.set(there, &field, was, &value);
             }
-            // Whoever changes a name in the text changes there what they like.
+            // A name that was edited in the text itself is not propagated.
             if let Some(called) = called.get(&place).filter(|called| typed != Some(name) || **called != name)
             {
                 self.follow(there, called);
@@ -136,7 +134,7 @@ impl Draft {
         }
     }
 
-    /// Others go on to speak of a section that has another name now; if they cannot yet, they do later.
+    /// Updates the references to a renamed section, or defers that until the new name is usable.
     fn follow(&mut self, place: Place, called: &str) {
         let Some(written) = Written::read(&self.text) else { return };
         if called.is_empty() || written.name(place) == called {
@@ -148,12 +146,12 @@ impl Draft {
         }
     }
 
-    /// What others call the section with this name.
+    /// The name that references use for this section.
     pub fn called<'a>(&'a self, place: Place, name: &'a str) -> &'a str {
         self.called.get(&place).map_or(name, String::as_str)
     }
 
-    /// The text is changed only where the form was: what somebody has changed there meanwhile, stays.
+    /// Writes a field only if it changed in the form, so that direct edits of the text survive.
     fn set(&mut self, place: Place, field: &Field, was: &str, value: &str) {
         let Some(written) = Written::read(&self.text) else { return };
         let odd = || written.is_misspelt(place, field) && written.value(place, field) == value;
@@ -167,7 +165,7 @@ impl Draft {
         }
     }
 
-    /// A script of its own beside the file, or in it where there is no such place.
+    /// Creates a script from a template: in its own file, or inline if there is no directory for scripts.
     fn begin_script(&mut self, template: Template, name: &str, field: &Field, beside: bool) -> String {
         if !beside {
             return template.text().to_owned();
@@ -192,7 +190,7 @@ impl Draft {
             }
             (_, Ok(place)) => {
                 let Some(written) = Written::read(&self.text) else { return };
-                // Places are others after this.
+                // These buttons renumber the sections.
                 self.called.clear();
                 let text = match word {
                     "add" => {
@@ -214,7 +212,7 @@ impl Draft {
                 self.text = text;
             }
             ("drop", Err(())) => {
-                // A key that has no field here.
+                // A key that has no form field.
                 let Some((place, key)) = about.split_once(' ') else { return };
                 let (Ok(place), Some(written)) = (place.parse(), Written::read(&self.text)) else { return };
                 self.text = written.without(place, key);
@@ -229,7 +227,7 @@ impl Draft {
         }
     }
 
-    /// Whether the form of a section is in view: all of them where there are few.
+    /// Whether a section's form is expanded. Short lists are expanded entirely.
     pub fn is_open(&self, place: Place, count: usize) -> bool {
         let few = match place.part {
             Part::Member | Part::Resource | Part::Monitor => 1,
@@ -239,7 +237,7 @@ impl Draft {
     }
 }
 
-/// What is ticked; as it was, where only its order is another one.
+/// The ticked values. Keeps the old value if only the order differs.
 fn chosen(ticked: Vec<&str>, was: &str) -> String {
     let mut before = names(was);
     let mut now: Vec<String> = ticked.iter().map(|word| (*word).to_owned()).collect();
@@ -248,7 +246,7 @@ fn chosen(ticked: Vec<&str>, was: &str) -> String {
     if before == now { was.to_owned() } else { listed(ticked) }
 }
 
-/// Where a section is now that was at `place`, and was called so: its text may have been changed by hand meanwhile.
+/// Finds the section that was at `place` under `name`: a direct edit of the text may have moved it.
 fn settled(written: &Written<'_>, place: Place, name: &str) -> Place {
     if name.is_empty() || written.name(place) == name {
         return place;
@@ -278,7 +276,7 @@ mod tests {
                 ("step", "cluster"),
                 ("was cluster/0 name", "ours"),
                 ("now cluster/0 name", "it's \"<b>\"\r\nmine"),
-                // Somebody has changed it in the text.
+                // The name was edited directly in the text.
                 ("was server/1 name", "old"),
                 ("now server/1 name", "old"),
                 ("go", "next"),
@@ -354,7 +352,7 @@ mod tests {
                 [("was server/1 name", was), ("called server/1 name", called), ("now server/1 name", now)];
             sent(text, &fields)
         };
-        // On the way to `kikimora` it is called as another one is.
+        // While `kikimora` is being typed, the name collides with another server's.
         let mut draft = typing(&text, "lala", "lala", "kiki");
         assert!(draft.text.contains("[\"lala\", \"kiki\"]") && draft.called(place, "kiki") == "lala");
         draft = typing(&draft.text, "kiki", "lala", "");

@@ -1,4 +1,4 @@
-//! One field: its name, what it means, what holds without it, and what is wrong with what stands there.
+//! Renders one form field: its label, description, default and validation messages.
 
 use maud::{Markup, html};
 use tasuki_config::form::{Choice, Field, Input, Place};
@@ -6,21 +6,20 @@ use tasuki_config::form::{Choice, Field, Input, Place};
 use super::{draft::name, notes::Note, scripts::Template};
 use crate::edge::web::page::Look;
 
-/// A field as it is shown.
 pub struct Shown<'a> {
     pub place: Place,
     pub field: &'a Field,
     pub value: String,
     pub notes: Vec<&'a Note>,
-    /// Somebody is to type here first.
+    /// The field gets the focus.
     pub first: bool,
 }
 
-/// `on_stop_failure.final` for people.
+/// Turns a key such as `on_stop_failure.final` into a label.
 fn title(key: &str) -> String {
     let words = match key.split_once('.') {
         Some(("addresses", network)) => return format!("Address on {network}"),
-        // As its agent calls it.
+        // Agent parameters keep their names.
         Some(("parameters", name)) => return name.to_owned(),
         Some((outer, entry)) => format!("{outer}: {entry}"),
         None => key.to_owned(),
@@ -30,7 +29,7 @@ fn title(key: &str) -> String {
     letters.next().map_or_else(String::new, |first| first.to_uppercase().chain(letters).collect())
 }
 
-/// Words with code between backquotes, as the manual has them, and links of which only the words are left.
+/// Renders the manual's Markdown: code spans become `<code>`, and links become their text.
 pub fn words(text: &str) -> Markup {
     let mut plain = String::new();
     let mut rest = text;
@@ -44,7 +43,7 @@ pub fn words(text: &str) -> Markup {
     marked(&plain)
 }
 
-/// Words with code between backquotes.
+/// Renders code spans.
 fn marked(text: &str) -> Markup {
     html! {
         @for (at, part) in text.split('`').enumerate() {
@@ -53,7 +52,7 @@ fn marked(text: &str) -> Markup {
     }
 }
 
-/// What is wrong, or could be better.
+/// Renders an error or a warning.
 pub fn note(note: &Note) -> Markup {
     let look = if note.warning { Look::Caution } else { Look::Bad };
     html! { (look.says("")) (marked(&note.text)) " " small { "(" (note.code) ")" } }
@@ -61,7 +60,7 @@ pub fn note(note: &Note) -> Markup {
 
 impl Shown<'_> {
     fn id(&self) -> String {
-        // Keys may have anything in them.
+        // Keys may contain any character.
         let plain = |c: char| if c.is_ascii_alphanumeric() { c } else { '-' };
         let number =
             self.field.key.bytes().fold(7u32, |sum, byte| sum.wrapping_mul(31).wrapping_add(byte.into()));
@@ -74,7 +73,7 @@ impl Shown<'_> {
         let group = matches!(field.input, Input::Several(_));
         html! {
             div.field.wrong[wrong] {
-                @let label = html! { (title(&field.key)) @if field.needed { " " small { "(needed)" } } };
+                @let label = html! { (title(&field.key)) @if field.needed { " " small { "(required)" } } };
                 @if group { span.label id={ (id) "-l" } { (label) } } @else { label for=(id) { (label) } }
                 (self.control(&id, wrong))
                 div.notes id={ (id) "-n" } data-notes=(name("now", self.place, &field.key)) {
@@ -82,7 +81,7 @@ impl Shown<'_> {
                 }
                 small.about id={ (id) "-a" } {
                     (words(&field.about))
-                    @if !field.default.is_empty() { " Otherwise: " (words(&field.default)) "." }
+                    @if !field.default.is_empty() { " Default: " (words(&field.default)) "." }
                 }
                 input type="hidden" name=(name("was", self.place, &field.key)) value=(self.value);
             }
@@ -97,7 +96,7 @@ impl Shown<'_> {
         let value = self.value.as_str();
         let area = |least: usize| {
             let rows = value.lines().count().clamp(least, 24);
-            // The first line end of an area is not part of it.
+            // Browsers drop the first newline of a textarea.
             html! {
                 textarea id=(id) name=(name) rows=(rows) spellcheck="false" aria-describedby=(about) aria-invalid=[invalid]
                     autofocus[self.first] { "\n" (value) }
@@ -113,8 +112,8 @@ impl Shown<'_> {
             let known = value.is_empty() || words.iter().any(|one| one.word == value);
             html! {
                 select id=(id) name=(name) aria-describedby=(about) aria-invalid=[invalid] autofocus[self.first] {
-                    option value="" { @if field.needed { "choose…" } @else { "not given" } }
-                    @if !known { option value=(value) selected { (value) " (not possible)" } }
+                    option value="" { @if field.needed { "choose…" } @else { "not set" } }
+                    @if !known { option value=(value) selected { (value) " (invalid)" } }
                     @for one in words {
                         option value=(one.word) selected[one.word == value] {
                             (one.word) @if !one.about.is_empty() { ": " (one.about) }
@@ -139,13 +138,13 @@ impl Shown<'_> {
             Input::Several(words) => several(id, &name, words, value, &about),
             Input::Names(there) => html! {
                 (line(None))
-                @if !there.is_empty() { small { "In this order; there are: " (there.join(", ")) "." } }
+                @if !there.is_empty() { small { "Order matters. Available: " (there.join(", ")) "." } }
             },
             Input::Command => html! {
                 (area(1))
                 (templates(id, self.place, field))
             },
-            Input::Pairs => html! { (area(2)) small { "One a line: " code { "NAME=value" } } },
+            Input::Pairs => html! { (area(2)) small { "One per line: " code { "NAME=value" } } },
             Input::Text | Input::Number | Input::Time | Input::Told | Input::Any if !value.contains('\n') => {
                 line(None)
             }
@@ -154,7 +153,7 @@ impl Shown<'_> {
     }
 }
 
-/// Boxes for each of some words, and for what stands there besides.
+/// A checkbox for each of `words`, and for each other value that is set.
 fn several(id: &str, name: &str, words: &[String], value: &str, about: &str) -> Markup {
     let chosen = tasuki_config::form::names(value);
     let others: Vec<&String> = chosen.iter().filter(|one| !words.contains(one)).collect();
@@ -165,23 +164,23 @@ fn several(id: &str, name: &str, words: &[String], value: &str, about: &str) -> 
                 label { input type="checkbox" name=(name) value=(word) checked[chosen.contains(word)]; (word) }
             }
             @for word in others {
-                label { input type="checkbox" name=(name) value=(word) checked; (word) " (not there)" }
+                label { input type="checkbox" name=(name) value=(word) checked; (word) " (unknown)" }
             }
         }
     }
 }
 
-/// What a script can begin with.
+/// The selector of script templates.
 fn templates(id: &str, place: Place, field: &Field) -> Markup {
     html! {
         details.template {
-            summary { "Begin with a script" }
+            summary { "Start from a template" }
             label for={ (id) "-t" } { "Template" }
             select id={ (id) "-t" } name=(name("template", place, &field.key)) {
                 option value="" { "none" }
                 @for (word, title, _) in Template::ALL { option value=(word) { (title) } }
             }
-            " " button name="go" value="stay" { "Take it" }
+            " " button name="go" value="stay" { "Use template" }
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The page: the steps, the forms of one of them, and the text beside them.
+//! Renders the builder page: the step list, the forms of the current step, and the file beside them.
 
 use std::path::Path;
 
@@ -18,21 +18,19 @@ use super::{
 };
 use crate::edge::web::page::Look;
 
-/// What the page is made from.
 pub struct View<'a> {
     pub draft: &'a Draft,
     pub notes: Vec<Note>,
-    /// What the text says, where nothing is wrong with it.
+    /// The parsed configuration, if it has no errors.
     pub loaded: Option<&'a Loaded>,
-    /// Where the form is sent.
+    /// The form's action URL.
     pub to: &'a str,
-    /// The folder of the file, where there is one: scripts beside it can be edited too.
+    /// The file's directory, if any. Scripts in it can be edited too.
     pub folder: Option<&'a Path>,
-    /// The agents of which the text speaks.
     pub agents: &'a Agents,
-    /// What has just happened, or is asked.
+    /// The result of the last action.
     pub said: Markup,
-    /// What the last step shows.
+    /// The content of the last step.
     pub finish: Markup,
 }
 
@@ -43,9 +41,9 @@ impl View<'_> {
         html! {
             link rel="stylesheet" href="/build.css";
             script src="/build.js" defer {}
-            // Links into the page lead to what is open.
+            // The anchor scrolls to the open section.
             form #build method="post" action={ (self.to) "#here" } autocomplete="off" data-torn[written.is_none()] {
-                // What Enter in a field does.
+                // The default button, for Enter in a field.
                 button hidden name="go" value="stay" { "Update" }
                 input type="hidden" name="step" value=(draft.step.word());
                 input type="hidden" name="seen" value=(draft.seen);
@@ -59,8 +57,8 @@ impl View<'_> {
                         @if !draft.step.about().is_empty() { p { (words(draft.step.about())) } }
                         @match &written {
                             None => p.changed role="alert" {
-                                (Look::Bad.says("The text is no TOML any more, so nothing can be filled in here."))
-                                " Mend the line that is marked there; what you have typed here is kept."
+                                (Look::Bad.says("The file is not valid TOML, so the form is unavailable."))
+                                " Correct the marked line; your input is kept."
                             },
                             Some(written) => {
                                 @if draft.step == Step::Finish { (self.finish) }
@@ -106,7 +104,7 @@ impl View<'_> {
         }
         let groups = written.places(Part::Group);
         html! {
-            @if groups.is_empty() { p { "There is no group yet: add one in the step before." } }
+            @if groups.is_empty() { p { "There is no group yet: add one in the previous step." } }
             @for group in groups {
                 h3 { "Group " (written.name(group)) }
                 (self.list(written, part, group.number))
@@ -114,7 +112,7 @@ impl View<'_> {
         }
     }
 
-    /// The monitors that nobody has to add.
+    /// Lists the implicit monitors.
     fn automatic(&self, written: &Written<'_>) -> Markup {
         let own: Vec<String> =
             written.places(Part::Monitor).into_iter().map(|place| written.name(place)).collect();
@@ -126,8 +124,8 @@ impl View<'_> {
             .collect();
         html! {
             p {
-                "Nobody has to add " code { "userw" } ", which watches for servers that hang"
-                @if !others.is_empty() { ", and those of mirrored disks: " (words(&others.join(", "))) }
+                "Added automatically: " code { "userw" } ", which detects a hung server"
+                @if !others.is_empty() { ", and the monitors of mirrored disks: " (words(&others.join(", "))) }
                 "."
             }
         }
@@ -167,16 +165,16 @@ impl View<'_> {
         let fields = self.agents.fields(written, place);
         let shelves = [
             (Shelf::Front, ""),
-            (Shelf::Told, "More that its agent can be told"),
-            (Shelf::Failure, "What follows a failure"),
-            (Shelf::Times, "Single times"),
+            (Shelf::Told, "Optional agent parameters"),
+            (Shelf::Failure, "Failure handling"),
+            (Shelf::Times, "Timing overrides"),
             (Shelf::More, "More"),
         ];
         html! {
             fieldset.item {
                 legend { (title) }
                 @if fields.iter().any(|field| field.key == "name") {
-                    // As others call it, until it has a name that they can use.
+                    // The name that references use until the new one is usable.
                     input type="hidden" name={ "called " (place) " name" } value=(self.draft.called(place, &name));
                 }
                 (self.others(written, place, &fields))
@@ -190,7 +188,7 @@ impl View<'_> {
                             summary {
                                 (heading)
                                 @let given = shown.iter().filter(|one| !one.value.is_empty()).count();
-                                @if given > 0 { " " small { "(" (given) " given)" } }
+                                @if given > 0 { " " small { "(" (given) " set)" } }
                             }
                             (content)
                         }
@@ -227,7 +225,7 @@ impl View<'_> {
         }
     }
 
-    /// What is wrong with a section, and with keys that have no field.
+    /// Messages about the section itself, and about keys that have no field.
     fn others(&self, written: &Written<'_>, place: Place, fields: &[Field]) -> Markup {
         let has = |about: &str| {
             fields.iter().any(|field| {
@@ -242,7 +240,7 @@ impl View<'_> {
                     p {
                         (note(one))
                         @if written.has(place, about) && !one.warning {
-                            " " button name="go" value={ "drop " (place) " " (about) } { "Take " (about) " out" }
+                            " " button name="go" value={ "drop " (place) " " (about) } { "Remove " (about) }
                         }
                     }
                 }
@@ -250,7 +248,7 @@ impl View<'_> {
         }
     }
 
-    /// The file that a command runs, where it lies beside the configuration.
+    /// An editor for the script that a command runs, if that is in the configuration's directory.
     fn script(&self, shown: &Shown<'_>) -> Markup {
         let Some((folder, path)) = self.folder.zip(script_of(shown)) else { return html! {} };
         let own = self.draft.scripts.get(&path).cloned();
@@ -262,7 +260,7 @@ impl View<'_> {
         let id = format!("s-{}-{}", shown.place, shown.field.key).replace(['/', '.', ' '], "-");
         html! {
             div.field {
-                label for=(id) { "The script " code { (path) } @if !there { " (there is none yet)" } }
+                label for=(id) { "The script " code { (path) } @if !there { " (does not exist yet)" } }
                 textarea id=(id) name={ "script " (path) } rows=(text.lines().count().clamp(6, 24)) spellcheck="false" {
                     "\n" (text)
                 }
@@ -270,7 +268,7 @@ impl View<'_> {
         }
     }
 
-    /// Scripts that were changed, and are not in view.
+    /// Hidden fields for edited scripts that are not in view.
     fn carried(&self, written: Option<&Written<'_>>) -> Markup {
         let open = |path: &String| {
             let Some(written) = written else { return false };
@@ -296,7 +294,7 @@ impl View<'_> {
         }
     }
 
-    /// The text, with the lines that are wrong.
+    /// The file's editor, with marks on the lines that have errors or warnings.
     fn paper(&self) -> Markup {
         let text = &self.draft.text;
         let count = text.split('\n').count();
@@ -326,11 +324,11 @@ impl View<'_> {
                             @if one.line > 0 { "Line " (one.line) ": " }
                             (note(one))
                             @if let Some((place, _)) = &one.about {
-                                " " button name="go" value={ "open " (place) } { "Go there" }
+                                " " button name="go" value={ "open " (place) } { "Go to field" }
                             }
                         }
                     }
-                    @if self.notes.is_empty() { li { (Look::Good.says("No mistakes.")) } }
+                    @if self.notes.is_empty() { li { (Look::Good.says("No errors.")) } }
                 }
                 p { button name="go" value="take" { "Download the file" } }
             }

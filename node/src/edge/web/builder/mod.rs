@@ -1,15 +1,15 @@
-//! `/config/build`: a configuration step by step, beside its text. What is in the form is in the text, and the text is
-//! all there is: it travels with each request, so that no server has to remember anything, and another one can go on.
+//! `/config/build`: a step-by-step configuration editor. The file's text is the only state and is sent with
+//! every request, so any server can continue an edit.
 //!
-//! | file | what |
+//! | file | purpose |
 //! |---|---|
-//! | `steps.rs` | the steps in their order |
-//! | `draft.rs` | what was typed, put into the text; what a button does to it |
-//! | `agents.rs` | what agents of resources can be told, one by one |
-//! | `notes.rs` | what is wrong with the text, and at which field |
-//! | `scripts.rs` | templates of scripts, and files beside the configuration |
-//! | `form.rs`, `field.rs` | how it looks |
-//! | `deliver.rs` | on a cluster: the difference, the plan, the push |
+//! | `steps.rs` | the steps, in order |
+//! | `draft.rs` | applies fields and buttons to the text |
+//! | `agents.rs` | fields for the parameters of OCF agents |
+//! | `notes.rs` | errors and warnings, by field and line |
+//! | `scripts.rs` | script templates and script files |
+//! | `form.rs`, `field.rs` | rendering |
+//! | `deliver.rs` | on a cluster: diff, dry run and push |
 //! | `alone.rs` | without a cluster: `tasuki config build` |
 
 mod agents;
@@ -32,10 +32,10 @@ use super::{answer, file};
 const STYLE: &str = include_str!("build.css");
 const SCRIPT: &str = include_str!("build.js");
 
-/// No text that the cluster keeps makes a larger form.
+/// Enough for the largest configuration that the registry stores.
 pub const LARGEST_FORM: usize = 1 << 20;
 
-/// What its pages need beside them: `build.css`, `build.js`.
+/// Serves `build.css` or `build.js`.
 pub fn asset(name: &str) -> Response<Body> {
     match name {
         "build.css" => file("text/css; charset=utf-8", STYLE),
@@ -43,7 +43,7 @@ pub fn asset(name: &str) -> Response<Body> {
     }
 }
 
-/// The text as a file to keep.
+/// Serves the text as a download.
 fn taken(text: &str) -> Response<Body> {
     let mut response = answer(StatusCode::OK, "application/toml; charset=utf-8", Body::from(text.to_owned()));
     let name = HeaderValue::from_static("attachment; filename=\"cluster.toml\"");
@@ -51,7 +51,6 @@ fn taken(text: &str) -> Response<Body> {
     response
 }
 
-/// The same for the same text.
 fn digest(text: &str) -> String {
     let digest = ring::digest::digest(&ring::digest::SHA256, text.as_bytes());
     digest.as_ref().iter().take(8).map(|byte| format!("{byte:02x}")).collect()

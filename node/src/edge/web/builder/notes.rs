@@ -1,4 +1,4 @@
-//! What is wrong with a text, and what could be better, at the fields and lines that it is about.
+//! Maps the errors and warnings of a configuration to its fields and lines.
 
 use tasuki_config::{
     Loaded, Problem,
@@ -8,18 +8,16 @@ use tasuki_config::{
 
 use super::steps::Step;
 
-/// One mistake, or one warning.
+/// An error or a warning.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Note {
-    /// The section, and its key; nothing where it is about no field.
+    /// The section and key; `None` if it concerns no field.
     pub about: Option<(Place, String)>,
-    /// The line of the text, from 1; 0 where it is about none.
+    /// The line number, from 1; 0 if it concerns no line.
     pub line: usize,
-    /// It works all the same.
     pub warning: bool,
-    /// What is wrong, and what to do.
+    /// The message and the remedy.
     pub text: String,
-    /// Its code.
     pub code: String,
 }
 
@@ -31,7 +29,7 @@ impl Note {
             remedy => format!("; {remedy}"),
         };
         let about = written.and_then(|written| written.belongs(problem));
-        // What is not there at all is in no line.
+        // A missing section has no line.
         let absent = about
             .as_ref()
             .zip(written)
@@ -50,7 +48,7 @@ impl Note {
     }
 }
 
-/// Reads a text. What it says is there only where nothing is wrong.
+/// Validates a text. Also returns the configuration if there are no errors.
 pub fn read(text: &str) -> (Vec<Note>, Option<Loaded>) {
     let written = Written::read(text);
     let notes = |problems: &[Problem]| {
@@ -62,7 +60,7 @@ pub fn read(text: &str) -> (Vec<Note>, Option<Loaded>) {
     }
 }
 
-/// What is said at a field: also what is about the whole table of which it is the first entry.
+/// The notes of a field. The first entry of a table also gets the notes of the whole table.
 pub fn at<'a>(notes: &'a [Note], place: Place, key: &'a str, first: bool) -> impl Iterator<Item = &'a Note> {
     notes.iter().filter(move |note| {
         note.about.as_ref().is_some_and(|(there, about)| {

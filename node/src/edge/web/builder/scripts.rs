@@ -1,4 +1,4 @@
-//! Scripts of resources: what they can begin with, and the files beside a configuration.
+//! Script templates, and the script files in a configuration's directory.
 
 use std::{
     fs, io,
@@ -8,10 +8,9 @@ use std::{
 
 use tasuki_config::form::program;
 
-/// No script that somebody edits in a page is larger.
+/// The size limit, in bytes, for a script that is edited in the browser.
 const LARGEST: u64 = 64 << 10;
 
-/// What a script can begin with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Template {
     Start,
@@ -22,10 +21,10 @@ pub enum Template {
 
 impl Template {
     pub const ALL: [(&str, &str, Self); 4] = [
-        ("start", "start of any program", Self::Start),
-        ("stop", "stop of any program", Self::Stop),
-        ("postgres-start", "start of PostgreSQL", Self::PostgresStart),
-        ("postgres-stop", "stop of PostgreSQL", Self::PostgresStop),
+        ("start", "start any program", Self::Start),
+        ("stop", "stop any program", Self::Stop),
+        ("postgres-start", "start PostgreSQL", Self::PostgresStart),
+        ("postgres-stop", "stop PostgreSQL", Self::PostgresStop),
     ];
 
     pub fn of(word: &str) -> Option<Self> {
@@ -42,7 +41,7 @@ impl Template {
     }
 }
 
-/// Whether a path stays in the folder from which it is read.
+/// Whether a relative path stays inside its base directory.
 pub fn is_beside(path: &str) -> bool {
     let parts = Path::new(path).components();
     !path.is_empty()
@@ -50,7 +49,7 @@ pub fn is_beside(path: &str) -> bool {
         && parts.into_iter().all(|part| matches!(part, Component::Normal(_)))
 }
 
-/// Where a new script of a resource goes.
+/// The path for a resource's new script.
 pub fn path_for(resource: &str, key: &str) -> String {
     let plain = |text: &str| -> String {
         text.chars().map(|c| if c.is_alphanumeric() || c == '-' || c == '_' { c } else { '-' }).collect()
@@ -59,25 +58,25 @@ pub fn path_for(resource: &str, key: &str) -> String {
     format!("scripts/{}-{}.sh", plain(resource), plain(key))
 }
 
-/// The script beside the configuration that a command runs.
+/// The script that a command runs, if that is in the configuration's directory.
 pub fn of_command(command: &str) -> Option<String> {
     let path = program(command)?.trim_start_matches("./").to_owned();
     (path.contains('/') && is_beside(&path)).then_some(path)
 }
 
-/// What is in such a file; `None` where there is none that could be edited as text.
+/// Reads a script; `None` if it is missing, too large or not text.
 pub fn read(folder: &Path, path: &str) -> Option<String> {
     let file = folder.join(path);
     let fits = fs::metadata(&file).is_ok_and(|meta| meta.is_file() && meta.len() <= LARGEST);
     fits.then(|| fs::read_to_string(file).ok())?
 }
 
-/// Writes a file so that there is the old one or the new one, and never half of it.
+/// Replaces a file atomically.
 ///
 /// # Errors
-/// When the folder does not take it.
+/// If the file cannot be written.
 pub fn write(file: &Path, text: &str, mode: u32) -> io::Result<()> {
-    // A link goes on leading where it leads.
+    // Writes through a symbolic link instead of replacing it.
     let file = &file.canonicalize().unwrap_or_else(|_| file.to_owned());
     let folder = file.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
     fs::create_dir_all(folder)?;

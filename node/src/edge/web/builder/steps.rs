@@ -1,4 +1,4 @@
-//! The steps, in the order in which a cluster is described.
+//! The steps of the builder, in order.
 
 use tasuki_config::form::Part;
 
@@ -32,7 +32,7 @@ impl Step {
         Self::Finish,
     ];
 
-    /// As a form says it.
+    /// The step's value in the form.
     pub fn word(self) -> &'static str {
         match self {
             Self::Cluster => "cluster",
@@ -58,7 +58,7 @@ impl Step {
             Self::Networks => "Networks",
             Self::Servers => "Servers",
             Self::Heartbeats => "Heartbeats",
-            Self::Votes => "Votes and fences",
+            Self::Votes => "Quorum and fencing",
             Self::Web => "Web manager",
             Self::Groups => "Groups",
             Self::Resources => "Resources",
@@ -67,35 +67,36 @@ impl Step {
         }
     }
 
-    /// What is to be said here.
+    /// The step's introduction.
     pub fn about(self) -> &'static str {
         match self {
-            Self::Cluster => "What the cluster is called, and how soon it notices that a server is lost.",
+            Self::Cluster => "The cluster's name, and how quickly it detects a failed server.",
             Self::Networks => {
-                "The subnets that the servers share. One of their own, beside that of the clients, is better."
+                "The subnets that the servers share. A dedicated interconnect besides the clients' network is recommended."
             }
             Self::Servers => "The machines, with their address on each network.",
             Self::Heartbeats => {
-                "The ways on which servers hear each other, the best one first. Two are better than one."
+                "The heartbeat paths between the servers, in order of preference. Use at least two if you can."
             }
             Self::Votes => {
-                "Who decides which half goes on when the servers lose sight of each other. Two servers need \
-                            something here; three can do without."
+                "The tie-break decides which side continues after a network partition. Two servers need one; three do not."
             }
             Self::Web => {
-                "A free address of the clients' network at which these pages answer, wherever they run. It makes a group \
-                 of its own. Without one, each server answers at its own address where `TASUKI_WEB` says so."
+                concat!(
+                    "An unused address on the clients' network, as the web manager's floating IP. It gets its own group. ",
+                    "Without one, each server that sets `TASUKI_WEB` listens on its own address."
+                )
             }
-            Self::Groups => "What moves from server to server as one. Its resources come in the next step.",
+            Self::Groups => "A group is the unit of failover. You add its resources in the next step.",
             Self::Resources => {
-                "What a group is made of: addresses, disks, programs. Outside of groups there can be more."
+                "The addresses, disks and programs of each group, and any standalone resources."
             }
-            Self::Monitors => "What is looked at while it runs, and what follows when it is found bad.",
+            Self::Monitors => "Health checks, and the recovery action when one fails.",
             Self::Finish => "",
         }
     }
 
-    /// The sections that are filled in here.
+    /// The sections that this step edits.
     pub fn parts(self) -> &'static [Part] {
         match self {
             Self::Cluster => &[Part::Cluster],
@@ -111,7 +112,7 @@ impl Step {
         }
     }
 
-    /// Where a section is filled in.
+    /// The step that edits a section.
     pub fn with(part: Part) -> Self {
         Self::ALL.into_iter().find(|step| step.parts().contains(&part)).unwrap_or_default()
     }
@@ -125,7 +126,7 @@ impl Step {
     }
 }
 
-/// What people call a section of this kind.
+/// The display name of a kind of section.
 pub fn noun(part: Part) -> &'static str {
     match part {
         Part::Cluster => "cluster",
@@ -139,7 +140,7 @@ pub fn noun(part: Part) -> &'static str {
         Part::Pool => "server pool",
         Part::Group => "group",
         Part::Member => "resource",
-        Part::Resource => "resource outside of groups",
+        Part::Resource => "standalone resource",
         Part::Monitor => "monitor",
     }
 }

@@ -1,4 +1,4 @@
-//! An earlier configuration is the cluster's again.
+//! The action that rolls back to an earlier configuration.
 
 use async_trait::async_trait;
 use maud::html;
@@ -14,7 +14,6 @@ use crate::{
     },
 };
 
-/// The way back to the configuration of a revision.
 pub struct Back {
     to: Revision,
 }
@@ -22,7 +21,7 @@ pub struct Back {
 impl Back {
     pub(super) fn of(given: &Given<'_>) -> Result<Self, AppError> {
         let said = given.must("version")?;
-        let to = said.parse().map_err(|_| AppError::Invalid(format!("{said:?} is no revision")))?;
+        let to = said.parse().map_err(|_| AppError::Invalid(format!("{said:?} is not a revision number")))?;
         Ok(Self { to: Revision(to) })
     }
 }
@@ -38,7 +37,7 @@ impl Deed for Back {
     }
 
     fn title(&self) -> String {
-        format!("Go back to the configuration of revision {}", self.to)
+        format!("Roll back the configuration to revision {}", self.to)
     }
 
     fn afterwards(&self) -> String {
@@ -53,17 +52,17 @@ impl Deed for Back {
         seen.by.must_be(Role::Admin)?;
         let planned = seen.app.config_rollback(seen.by, self.to, false).await?;
         let plan = &planned.plan;
-        // Not when: that differs by how long things took last time.
+        // Omits the times, which vary with past measurements.
         let then: Vec<_> = plan.steps.iter().map(|step| (&step.kind, &step.group, &step.server)).collect();
         let told = format!("{} {then:?} {:?} {:?}", planned.diff, planned.push.consequences, plan.down);
         let content = html! {
-            h2 { "What is different then" }
+            h2 { "Changes" }
             pre.difference tabindex="0" { (planned.diff) }
-            h2 { "What follows" }
+            h2 { "Effect" }
             (consequences(&planned.push))
             (outcome(plan))
             (steps(plan))
-            h2 { "What the servers say" }
+            h2 { "Result on each server" }
             (answers(&planned.push))
         };
         Ok(Foreseen { content, told, ..Foreseen::default() })

@@ -1,4 +1,4 @@
-//! Failures are forgotten, so that what was given up is tried again.
+//! The action that resets fail counts, so that recovery is tried again.
 
 use async_trait::async_trait;
 use tasuki_core::ids::GroupName;
@@ -9,7 +9,7 @@ use crate::{
     edge::web::{page::Seen, requests::quoted},
 };
 
-/// Sets the counters of a group, or of an instance of a resource, to zero.
+/// Resets the fail counts of a group or a resource instance.
 pub struct Forgetting {
     group: GroupName,
 }
@@ -31,7 +31,7 @@ impl Deed for Forgetting {
     }
 
     fn title(&self) -> String {
-        format!("Forget the failures of {}", self.group)
+        format!("Reset the fail counts of {}", self.group)
     }
 
     fn afterwards(&self) -> String {
@@ -47,10 +47,9 @@ impl Deed for Forgetting {
         let group = &self.group;
         let failures = seen.app.explain(seen.by, group)?.failures;
         let mut happens: Vec<String> =
-            failures.iter().map(|failure| format!("Forgotten: {failure}.")).collect();
+            failures.iter().map(|failure| format!("Cleared: {failure}.")).collect();
         happens.push(format!(
-            "{group} may be restarted and handed on as often again as its configuration says. If it was given up where \
-             it is, it is tried there at once."
+            "{group} gets all its configured restarts and failovers again. If recovery was abandoned, it is retried in place at once."
         ));
         Ok(Foreseen { told: happens.join("\n"), content: sentences(&happens, &[]), ..Foreseen::default() })
     }

@@ -1,4 +1,4 @@
-//! A server hands its groups over and stops, and its machine with it if that is wanted.
+//! The action that shuts a node down, and optionally reboots or powers off its server.
 
 use async_trait::async_trait;
 use maud::html;
@@ -10,23 +10,23 @@ use crate::{
     edge::web::{follows::outcome, page::Seen},
 };
 
-/// The end of a server's node.
 pub struct Leaving {
     server: ServerName,
     after: AfterStop,
 }
 
-/// What becomes of the machine, as a form and as the command line say it.
+/// The names of these options, in the form and on the command line.
 const AFTER: [(&str, AfterStop); 2] = [("reboot", AfterStop::Reboot), ("poweroff", AfterStop::PowerOff)];
 
 impl Leaving {
     pub(super) fn of(given: &Given<'_>) -> Result<Self, AppError> {
         let after = match given.field("after") {
             None => AfterStop::Nothing,
-            Some(said) => AFTER
-                .into_iter()
-                .find_map(|(word, after)| (word == said).then_some(after))
-                .ok_or_else(|| AppError::Invalid(format!("no machine does {said:?} after that")))?,
+            Some(said) => {
+                AFTER.into_iter().find_map(|(word, after)| (word == said).then_some(after)).ok_or_else(
+                    || AppError::Invalid(format!("after must be reboot or poweroff, not {said:?}")),
+                )?
+            }
         };
         Ok(Self { server: given.must("server")?.into(), after })
     }
@@ -53,8 +53,8 @@ impl Deed for Leaving {
         let server = &self.server;
         match self.after {
             AfterStop::Nothing => format!("Stop Tasuki on {server}"),
-            AfterStop::Reboot | AfterStop::Reset => format!("Restart the machine {server}"),
-            AfterStop::PowerOff => format!("Switch the machine {server} off"),
+            AfterStop::Reboot | AfterStop::Reset => format!("Reboot {server}"),
+            AfterStop::PowerOff => format!("Power off {server}"),
         }
     }
 
@@ -79,13 +79,13 @@ impl Deed for Leaving {
             survival.voters, survival.needed
         )];
         let happens = vec![
-            format!("{server} hands its groups over, and then stops."),
+            format!("The groups on {server} move to other servers, then its node stops."),
             match self.after {
-                AfterStop::Nothing => "Its machine goes on. Tasuki is started there by hand.".to_owned(),
+                AfterStop::Nothing => "The server stays up. Start Tasuki there manually.".to_owned(),
                 AfterStop::Reboot | AfterStop::Reset => {
-                    "Its machine starts anew, and comes back to the cluster.".to_owned()
+                    "The server reboots and rejoins the cluster.".to_owned()
                 }
-                AfterStop::PowerOff => "Its machine is switched off.".to_owned(),
+                AfterStop::PowerOff => "The server is powered off.".to_owned(),
             },
         ];
         let ends: Vec<_> = plan.interruptions.iter().map(|one| (&one.group, &one.from, &one.to)).collect();

@@ -1,4 +1,4 @@
-//! Copies of mirrored disks: what the server that has the disk open is asked to do with them.
+//! Actions on the replicas of a mirrored disk: resync, verify, resize and force.
 
 use async_trait::async_trait;
 use tasuki_core::{
@@ -16,7 +16,6 @@ use crate::{
     edge::web::{page::Seen, requests::quoted},
 };
 
-/// What becomes of a disk's copies.
 pub struct Copying {
     volume: VolumeName,
     does: Does,
@@ -24,11 +23,11 @@ pub struct Copying {
 
 enum Does {
     Order(Order),
-    /// Whatever the others have, this copy is the good one.
+    /// Declares this server's replica up to date, whatever the others contain.
     Force(ServerName),
 }
 
-/// What would happen, and what gets less safe.
+/// The effects of an action, and its risks.
 type Told = (Vec<String>, Vec<String>);
 
 impl Copying {
@@ -73,7 +72,7 @@ impl Copying {
                     return Err(alike(&self.volume));
                 }
                 let happens = copies.iter().flat_map(|copy| copied(disk, copy, open, *full, *discard));
-                let happens = happens.chain([format!("{group} runs on meanwhile, with a slower disk.")]);
+                let happens = happens.chain([format!("{group} keeps running, with slower I/O.")]);
                 (happens.collect(), copies.iter().map(|copy| without(disk, copy, open)).collect())
             }
             Order::Verify { server, repair } => {
@@ -81,34 +80,34 @@ impl Copying {
                 copies.retain(|copy| disk.good.contains(&copy.server));
                 let whose: Vec<&str> = copies.iter().map(|copy| copy.server.as_str()).collect();
                 let mut happens = vec![format!(
-                    "All of {name} is read on {open} and {} and compared; {group} runs on meanwhile, with a slower disk.",
+                    "All of {name} is read on {open} and {} and compared. {group} keeps running, with slower I/O.",
                     whose.join(", ")
                 )];
                 let mut less_safe = Vec::new();
                 if *repair {
-                    happens.push(format!("What differs is copied from {open}."));
+                    happens.push(format!("Blocks that differ are copied from {open}."));
                     less_safe.push(format!(
-                        "A copy that differs is no good one until then: {group} cannot go over to its server."
+                        "A replica that differs is out of sync until then: {group} cannot fail over to its server."
                     ));
                 } else {
-                    happens.push("Nothing is changed: the page of the disk says afterwards how much differs.".to_owned());
+                    happens.push("Nothing is changed. The disk's page shows the result.".to_owned());
                 }
                 (happens, less_safe)
             }
-            Order::Stop => under_way(disk, open, "ends; what was not copied stays remembered, and can be copied later"),
-            Order::Pause => under_way(disk, open, "rests until somebody lets it go on"),
+            Order::Stop => {
+                under_way(disk, open, "stops; the remaining blocks stay marked and can be copied later")
+            }
+            Order::Pause => under_way(disk, open, "pauses until it is resumed"),
             Order::Resume => {
-                (vec!["What rests goes on where it was.".to_owned()], Vec::new())
+                (vec!["The paused operation continues where it stopped.".to_owned()], Vec::new())
             }
             Order::Resize | Order::Mend => (
                 vec![
                     format!(
-                        "{name} has {} now, and gets as large as the smallest data area of the servers that are there. \
-                         {group} runs on.",
+                        "{name} grows from {} to the smallest data area of the connected servers. {group} keeps running.",
                         bytes(disk.size)
                     ),
-                    "The file system in it is made larger by hand afterwards: resize2fs for ext4, xfs_growfs for XFS."
-                        .to_owned(),
+                    "Then grow the file system manually: resize2fs for ext4, xfs_growfs for XFS.".to_owned(),
                 ],
                 Vec::new(),
             ),
@@ -116,7 +115,7 @@ impl Copying {
     }
 }
 
-/// What becomes of one copy.
+/// Describes the resync of one replica.
 fn copied(
     disk: &VolumeStatus,
     copy: &CopyStatus,
@@ -129,24 +128,29 @@ fn copied(
     if discard {
         return vec![
             format!(
-                "{server} first saves its copy as an image, in the folder saved of its data folder. If it cannot, nothing is overwritten."
+                "{server} first saves its replica as an image under saved/ in its data directory. If that fails, nothing is overwritten."
             ),
-            format!("Then what only {server} has is overwritten with what {open} has."),
+            format!("Then the changes that only {server} has are overwritten with the data of {open}."),
         ];
     }
     vec![match copy.dirty {
-        _ if full || failed => format!("All of it, {}, is copied from {open} to {server}.", bytes(disk.size)),
-        Some(lacks) if lacks > 0 => format!("What {server} lacks, {}, is copied from {open}.", bytes(lacks)),
-        _ => format!("What {server} lacks is copied from {open}."),
+        _ if full || failed => {
+            format!("The whole volume ({}) is copied from {open} to {server}.", bytes(disk.size))
+        }
+        Some(lacks) if lacks > 0 => {
+            format!("The blocks that {server} lacks ({}) are copied from {open}.", bytes(lacks))
+        }
+        _ => format!("The blocks that {server} lacks are copied from {open}."),
     }]
 }
 
-/// What a copy that is being written cannot be used for.
+/// The risk while a replica is being resynced.
 fn without(disk: &VolumeStatus, copy: &CopyStatus, open: &ServerName) -> String {
     let (server, group) = (&copy.server, &disk.group);
-    let now = if disk.good.contains(server) { "is a good copy now, and is none" } else { "is no good copy" };
+    let now =
+        if disk.good.contains(server) { "is in sync now, but will be out of sync" } else { "is out of sync" };
     format!(
-        "What {server} has {now} until all is copied: {group} cannot go over to it, and waits for {open} if that is lost."
+        "The replica on {server} {now} until the resync ends: if {open} fails, {group} cannot fail over and waits for it."
     )
 }
 
@@ -158,39 +162,39 @@ fn under_way(disk: &VolumeStatus, open: &ServerName, becomes: &str) -> Told {
     let (mut happens, mut less_safe) = (Vec::new(), Vec::new());
     for CopyStatus { server, .. } in disk.copies.iter().filter(busy) {
         if disk.good.contains(server) {
-            happens.push(format!("The comparison with the copy on {server} {becomes}."));
+            happens.push(format!("The verification of the replica on {server} {becomes}."));
         } else {
-            happens.push(format!("The copying to {server} {becomes}."));
+            happens.push(format!("The resync to {server} {becomes}."));
             less_safe.push(format!(
-                "What {server} has stays out of date: {} cannot go over to it, and waits for {open} if that is lost.",
+                "The replica on {server} stays out of date: if {open} fails, {} cannot fail over and waits for it.",
                 disk.group
             ));
         }
     }
     if happens.is_empty() {
-        happens.push("Nothing is under way now.".to_owned());
+        happens.push("No resync or verification is running.".to_owned());
     }
     (happens, less_safe)
 }
 
-/// The last way out.
+/// The effects and risks of forcing a replica, the last resort.
 fn forced(disk: &VolumeStatus, server: &ServerName) -> Told {
     let good: Vec<&str> = disk.good.iter().filter(|good| *good != server).map(ServerName::as_str).collect();
     let happens = vec![
         format!(
-            "From now on what {server} has is the good copy of {}; {} can start there.",
+            "The replica on {server} becomes the up-to-date replica of {}; {} can start there.",
             disk.name, disk.group
         ),
         format!(
-            "What {} has is no good copy any more.",
-            if good.is_empty() { "nobody else".to_owned() } else { good.join(", ") }
+            "No longer up to date: {}.",
+            if good.is_empty() { "no other replica".to_owned() } else { good.join(", ") }
         ),
     ];
-    let less_safe = vec![format!("What was written after {server} was last up to date is lost.")];
+    let less_safe = vec![format!("All data written since {server} was last up to date is lost.")];
     (happens, less_safe)
 }
 
-/// Who could carry out an order now.
+/// The primary: the server that has the disk open and can run a request.
 pub fn open_on(seen: &Seen<'_>, disk: &VolumeStatus) -> Option<ServerName> {
     let state = seen.app.applied();
     let facts = state.volumes.get(&disk.name).map(|item| &item.value);
@@ -256,26 +260,26 @@ impl Deed for Copying {
     fn title(&self) -> String {
         let name = &self.volume;
         match &self.does {
-            Does::Force(server) => format!("Go on from the copy of {name} on {server}"),
+            Does::Force(server) => format!("Force the replica of {name} on {server}"),
             Does::Order(Order::Rebuild { server: Some(server), discard: true, .. }) => {
-                format!("Give up what only the copy of {name} on {server} has")
+                format!("Discard the changes to {name} on {server}")
             }
             Does::Order(Order::Rebuild { server: Some(server), full: true, .. }) => {
-                format!("Copy all of {name} to {server}")
+                format!("Fully resync {name} to {server}")
             }
-            Does::Order(Order::Rebuild { full: true, .. }) => format!("Copy all of {name}"),
+            Does::Order(Order::Rebuild { full: true, .. }) => format!("Fully resync {name}"),
             Does::Order(Order::Rebuild { server: Some(server), .. }) => {
-                format!("Bring the copy of {name} on {server} up to date")
+                format!("Resync {name} to {server}")
             }
-            Does::Order(Order::Rebuild { .. }) => format!("Bring the copies of {name} up to date"),
+            Does::Order(Order::Rebuild { .. }) => format!("Resync {name}"),
             Does::Order(Order::Verify { repair: true, .. }) => {
-                format!("Compare the copies of {name}, and copy what differs")
+                format!("Verify and repair {name}")
             }
-            Does::Order(Order::Verify { .. }) => format!("Compare the copies of {name}"),
-            Does::Order(Order::Stop) => format!("End what is under way on {name}"),
-            Does::Order(Order::Pause) => format!("Let the copying of {name} rest"),
-            Does::Order(Order::Resume) => format!("Let the copying of {name} go on"),
-            Does::Order(Order::Resize | Order::Mend) => format!("Make {name} as large as its areas are now"),
+            Does::Order(Order::Verify { .. }) => format!("Verify {name}"),
+            Does::Order(Order::Stop) => format!("Stop the resync or verification of {name}"),
+            Does::Order(Order::Pause) => format!("Pause the resync of {name}"),
+            Does::Order(Order::Resume) => format!("Resume the resync of {name}"),
+            Does::Order(Order::Resize | Order::Mend) => format!("Grow {name} to the size of its data areas"),
         }
     }
 
@@ -294,7 +298,7 @@ impl Deed for Copying {
         let Some(disk) = disks.first() else { return Ok(Foreseen::default()) };
         let open = open_on(seen, disk);
         let (happens, less_safe) = self.told(disk, open.as_ref())?;
-        // Not how much is to be copied: that differs by the second.
+        // Omits the amount to copy, which changes constantly.
         let copies = disk
             .copies
             .iter()
@@ -382,17 +386,20 @@ mod tests {
         old.dirty = Some(52 << 10);
         let old = disk(&["kiki"], old);
         let (happens, less_safe) = told("do=rebuild", &old, true).unwrap();
-        assert!(happens.starts_with("What lala lacks, 52.0 KiB, is copied from kiki."), "{happens}");
-        assert!(less_safe.contains("is no good copy until all is copied"), "{less_safe}");
+        assert!(
+            happens.starts_with("The blocks that lala lacks (52.0 KiB) are copied from kiki."),
+            "{happens}"
+        );
+        assert!(less_safe.contains("is out of sync until the resync ends"), "{less_safe}");
         let (happens, _) = told("do=rebuild&server=lala&discard=yes", &old, true).unwrap();
-        assert!(happens.contains("first saves its copy"), "{happens}");
+        assert!(happens.contains("first saves its replica"), "{happens}");
         assert_eq!(told("do=rebuild", &old, false).unwrap_err().code(), "TSK-1818");
 
         let equal = disk(&["kiki", "lala"], copy("lala", DiskState::UpToDate, LinkState::Connected));
         assert_eq!(told("do=rebuild", &equal, true).unwrap_err().code(), "TSK-1817");
         let (happens, less_safe) = told("do=rebuild&full=yes", &equal, true).unwrap();
-        assert!(happens.starts_with("All of it, 1.0 GiB, is copied from kiki to lala."), "{happens}");
-        assert!(less_safe.contains("is a good copy now, and is none until"), "{less_safe}");
+        assert!(happens.starts_with("The whole volume (1.0 GiB) is copied from kiki to lala."), "{happens}");
+        assert!(less_safe.contains("is in sync now, but will be out of sync until"), "{less_safe}");
         assert_eq!(told("do=verify", &equal, true).unwrap().1, "", "only reading makes nothing less safe");
         assert_ne!(told("do=verify&repair=yes", &equal, true).unwrap().1, "");
     }
@@ -403,12 +410,12 @@ mod tests {
         copied.progress = Some(ProgressView::default());
         let copied = disk(&["kiki"], copied);
         let (happens, less_safe) = told("do=stop", &copied, true).unwrap();
-        assert!(happens.starts_with("The copying to lala ends"), "{happens}");
+        assert!(happens.starts_with("The resync to lala stops"), "{happens}");
         assert!(less_safe.contains("stays out of date"), "{less_safe}");
         let still = disk(&["kiki", "lala"], copy("lala", DiskState::UpToDate, LinkState::Connected));
-        assert_eq!(told("do=pause", &still, true).unwrap().0, "Nothing is under way now.");
+        assert_eq!(told("do=pause", &still, true).unwrap().0, "No resync or verification is running.");
         let (happens, less_safe) = told("do=force&server=lala", &copied, false).unwrap();
-        assert!(happens.contains("What kiki has is no good copy any more."), "{happens}");
+        assert!(happens.contains("No longer up to date: kiki."), "{happens}");
         assert!(less_safe.contains("is lost"), "{less_safe}");
     }
 }

@@ -1,14 +1,15 @@
-//! What somebody does here, and the page before it: what would happen, what gets less safe, the same as a command, and
-//! a button that carries what was shown. What has changed meanwhile is shown again, and nothing is done.
+//! Web actions and their confirmation page, which shows the dry run, any loss of redundancy and the
+//! equivalent command. If the plan has changed by the time of the click, nothing runs and the new plan is
+//! shown.
 //!
-//! | file | what is done |
+//! | file | actions |
 //! |---|---|
-//! | `placing.rs` | groups, resources and servers: what follows says the placement's own forecast |
-//! | `failures.rs` | failures are forgotten |
-//! | `leaving.rs` | a server stops, and its machine with it |
-//! | `back.rs` | an earlier configuration is in force again |
-//! | `mirror.rs` | copies of mirrored disks |
-//! | `monitor.rs` | monitors look no more, or again |
+//! | `placing.rs` | start, stop and move groups and resources; standby |
+//! | `failures.rs` | reset fail counts |
+//! | `leaving.rs` | shut down, reboot or power off a server |
+//! | `back.rs` | roll back the configuration |
+//! | `mirror.rs` | resync, verify, resize or force a mirrored disk |
+//! | `monitor.rs` | suspend or resume a monitor |
 
 mod back;
 mod failures;
@@ -28,59 +29,57 @@ use super::{
 };
 use crate::app::{App, AppError, Caller, mirrors::CONFIRM};
 
-/// Something that can be done.
+/// An action with a dry run and a confirmation page.
 #[async_trait]
 trait Deed: Send + Sync {
-    /// As a form or an address says it.
+    /// The action as form or query fields.
     fn fields(&self) -> Vec<(&'static str, String)>;
-    /// The same on the command line, behind `tasuki`.
+    /// The equivalent command line, without `tasuki`.
     fn command(&self) -> String;
-    /// On the button.
+    /// The page title and button label.
     fn title(&self) -> String;
-    /// The page that shows what came of it.
+    /// The path to redirect to afterwards.
     fn afterwards(&self) -> String;
-    /// Whether the history keeps somebody's own words.
+    /// Whether the history records a reason given by the operator.
     fn keeps_reason(&self) -> bool {
         true
     }
-    /// What would happen now.
+    /// The dry run.
     async fn foresee(&self, seen: &Seen<'_>) -> Result<Foreseen, AppError>;
-    /// Does it.
     async fn perform(&self, app: &App, by: &Caller, said: Said) -> Result<(), AppError>;
 }
 
-/// What would happen.
+/// The result of a dry run.
 #[derive(Default)]
 struct Foreseen {
-    /// For people.
     content: Markup,
-    /// The same for two of them in which the same would happen.
+    /// Equal for dry runs with the same effect; the form carries its digest.
     told: String,
-    /// It stops others that depend on what it is about.
+    /// The action also stops dependents, so it needs `--force`.
     force: bool,
-    /// Something may be lost for good: that has to be typed first.
+    /// The action may lose data, so the operator must type a confirmation.
     loses: bool,
 }
 
-/// What comes with the button.
+/// The options submitted with the confirmation.
 struct Said {
     force: bool,
     because: String,
     confirm: String,
 }
 
-/// What would happen, in sentences; and what is less safe from then on.
+/// Renders the effects and risks of an action.
 fn sentences(happens: &[String], less_safe: &[String]) -> Markup {
     html! {
         ul.happens { @for sentence in happens { li { (sentence) } } }
         @if !less_safe.is_empty() {
-            h2 { "What gets less safe" }
+            h2 { "Risks" }
             ul.wrong { @for sentence in less_safe { li { (Look::Caution.says(sentence)) } } }
         }
     }
 }
 
-/// The fields of a form or an address, for who reads a deed from them.
+/// The form or query fields that describe an action.
 struct Given<'a>(&'a Fields);
 
 impl<'a> Given<'a> {
@@ -89,14 +88,14 @@ impl<'a> Given<'a> {
     }
 
     fn must(&self, name: &str) -> Result<&'a str, AppError> {
-        self.field(name).ok_or_else(|| AppError::Invalid(format!("the address of this page names no {name}")))
+        self.field(name).ok_or_else(|| AppError::Invalid(format!("the request lacks the parameter {name}")))
     }
 }
 
-/// What is to be done.
+/// Parses an action.
 ///
 /// # Errors
-/// When that is nothing that can be done.
+/// If the action is unknown, or a field is missing or invalid.
 fn deed(fields: &Fields) -> Result<Box<dyn Deed>, AppError> {
     let given = Given(fields);
     let word = given.must("do")?;
@@ -108,10 +107,10 @@ fn deed(fields: &Fields) -> Result<Box<dyn Deed>, AppError> {
         None if word == "reset" => Some(Box::new(failures::Forgetting::of(&given)?)),
         _ => placing::Placing::of(word, &given)?.map(|deed| Box::new(deed) as _),
     };
-    deed.ok_or_else(|| AppError::Invalid(format!("nothing here is called {word:?}")))
+    deed.ok_or_else(|| AppError::Invalid(format!("unknown action {word:?}")))
 }
 
-/// A word as a shell reads it back.
+/// Quotes an argument for a shell.
 fn shell(word: &str) -> String {
     let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
     if !word.is_empty() && !word.starts_with('-') && word.bytes().all(plain) {
@@ -120,22 +119,22 @@ fn shell(word: &str) -> String {
     format!("'{}'", word.replace('\'', r"'\''"))
 }
 
-/// What became of a button that somebody pressed.
+/// The result of a confirmation.
 pub enum Outcome {
-    /// It is under way; this page shows it.
+    /// The action was accepted; redirect to this path.
     Done(String),
-    /// Something else would happen by now.
+    /// The plan has changed; this page shows the new one.
     Changed(Page),
 }
 
-/// `/plan`: what would happen.
+/// `/plan`: the confirmation page.
 pub async fn plan(seen: &Seen<'_>, fields: &Fields) -> Result<Page, AppError> {
     let deed = deed(fields)?;
     let foreseen = deed.foresee(seen).await?;
     Ok(page(seen, &*deed, &foreseen, None))
 }
 
-/// `/do`: does it, when what would happen is still what was shown.
+/// `/do`: runs the action, if its plan is still the one that was shown.
 pub async fn perform(seen: &Seen<'_>, fields: &Fields) -> Result<Outcome, AppError> {
     let deed = deed(fields)?;
     let foreseen = deed.foresee(seen).await?;
@@ -161,13 +160,13 @@ fn page(seen: &Seen<'_>, deed: &dyn Deed, foreseen: &Foreseen, before: Option<Re
     let content = html! {
         @if let Some(before) = before {
             p.changed role="alert" {
-                (Look::Caution.says("This has changed since you looked"))
-                " (revision " (before) ", now " (revision) "). Nothing was done. What would happen now:"
+                (Look::Caution.says("The plan has changed since it was shown"))
+                " (revision " (before) ", now " (revision) "). Nothing was done. The current plan:"
             }
         }
         (foreseen.content)
         p {
-            "The same on a server: "
+            "Equivalent command: "
             code { "tasuki " (deed.command()) @if foreseen.force { " --force" } }
         }
         form.confirm method="post" action="/do" {
@@ -175,18 +174,18 @@ fn page(seen: &Seen<'_>, deed: &dyn Deed, foreseen: &Foreseen, before: Option<Re
             input type="hidden" name="revision" value=(revision);
             input type="hidden" name="plan" value=(foreseen.digest());
             @if foreseen.loses {
-                label for="confirm" { "Data may be lost. If you mean it, type: " strong { (CONFIRM) } }
+                label for="confirm" { "Data may be lost. To confirm, type: " strong { (CONFIRM) } }
                 input #confirm name="confirm" required pattern=(CONFIRM) autocomplete="off";
             }
             @if deed.keeps_reason() {
-                label for="because" { "Why, for the history (if you like)" }
+                label for="because" { "Reason, for the history (optional)" }
                 input #because name="because" maxlength="200" autocomplete="off";
             }
             button.go { (deed.title()) }
-            " " a href=(deed.afterwards()) { "Leave it as it is" }
+            " " a href=(deed.afterwards()) { "Cancel" }
         }
     };
-    // It stays as it was shown: the button is for this plan.
+    // The stream never updates this page: the button confirms exactly this plan.
     Page::new(deed.title(), vec![Part { id: "plan", content }])
 }
 
@@ -204,24 +203,16 @@ mod tests {
             ("do=start&group=web&to=lala", "group start web --on lala", "Start web on lala"),
             ("do=stop&group=it%27s", r"group stop 'it'\''s'", "Stop it's"),
             ("do=standby&server=kiki", "server standby kiki", "Put kiki on standby"),
-            ("do=resume&server=kiki", "server resume kiki", "Give groups again to kiki"),
+            ("do=resume&server=kiki", "server resume kiki", "Resume kiki"),
             ("do=shutdown&server=kiki", "server shutdown kiki", "Stop Tasuki on kiki"),
-            (
-                "do=shutdown&server=kiki&after=reboot",
-                "server shutdown kiki --reboot",
-                "Restart the machine kiki",
-            ),
-            (
-                "do=shutdown&server=kiki&after=poweroff",
-                "server shutdown kiki --poweroff",
-                "Switch the machine kiki off",
-            ),
+            ("do=shutdown&server=kiki&after=reboot", "server shutdown kiki --reboot", "Reboot kiki"),
+            ("do=shutdown&server=kiki&after=poweroff", "server shutdown kiki --poweroff", "Power off kiki"),
             (
                 "do=rollback&version=12",
                 "config rollback 12 --yes",
-                "Go back to the configuration of revision 12",
+                "Roll back the configuration to revision 12",
             ),
-            ("do=reset&group=web", "group reset web", "Forget the failures of web"),
+            ("do=reset&group=web", "group reset web", "Reset the fail counts of web"),
             ("do=start-resource&resource=db", "resource start db", "Start db"),
             ("do=stop-resource&resource=db&on=kiki", "resource stop db --on kiki", "Stop db on kiki"),
             (
@@ -235,36 +226,36 @@ mod tests {
                 "Suspend ping for 2h",
             ),
             ("do=monitor-suspend&monitor=ping", "monitor suspend ping", "Suspend ping"),
-            ("do=monitor-resume&monitor=ping", "monitor resume ping", "Have ping look again"),
+            ("do=monitor-resume&monitor=ping", "monitor resume ping", "Resume ping"),
             (
                 "do=mirror-rebuild&disk=data&server=lala",
                 "mirror rebuild data --server lala",
-                "Bring the copy of data on lala up to date",
+                "Resync data to lala",
             ),
             (
                 "do=mirror-rebuild&disk=data&server=lala&full=yes",
                 "mirror rebuild data --server lala --full",
-                "Copy all of data to lala",
+                "Fully resync data to lala",
             ),
             (
                 "do=mirror-rebuild&disk=data&server=lala&discard=yes",
                 "mirror rebuild data --discard lala",
-                "Give up what only the copy of data on lala has",
+                "Discard the changes to data on lala",
             ),
-            ("do=mirror-verify&disk=data", "mirror verify data", "Compare the copies of data"),
+            ("do=mirror-verify&disk=data", "mirror verify data", "Verify data"),
             (
                 "do=mirror-verify&disk=data&server=lala&repair=yes",
                 "mirror verify data --server lala --repair",
-                "Compare the copies of data, and copy what differs",
+                "Verify and repair data",
             ),
-            ("do=mirror-stop&disk=data", "mirror stop data", "End what is under way on data"),
-            ("do=mirror-pause&disk=data", "mirror pause data", "Let the copying of data rest"),
-            ("do=mirror-resume&disk=data", "mirror resume data", "Let the copying of data go on"),
-            ("do=mirror-resize&disk=data", "mirror resize data", "Make data as large as its areas are now"),
+            ("do=mirror-stop&disk=data", "mirror stop data", "Stop the resync or verification of data"),
+            ("do=mirror-pause&disk=data", "mirror pause data", "Pause the resync of data"),
+            ("do=mirror-resume&disk=data", "mirror resume data", "Resume the resync of data"),
+            ("do=mirror-resize&disk=data", "mirror resize data", "Grow data to the size of its data areas"),
             (
                 "do=mirror-force&disk=data&server=lala",
                 "mirror force data --server lala --confirm 'may lose data'",
-                "Go on from the copy of data on lala",
+                "Force the replica of data on lala",
             ),
         ] {
             let read = deed(&fields(address)).unwrap();

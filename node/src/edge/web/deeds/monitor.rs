@@ -1,4 +1,4 @@
-//! Monitors look no more for a while, or again.
+//! The actions that suspend and resume a monitor.
 
 use std::time::Duration;
 
@@ -13,23 +13,17 @@ use crate::{
     edge::web::{page::Seen, requests::quoted},
 };
 
-/// What is offered; any other span can stand in the address.
-const SPANS: [(&str, &str); 5] = [
-    ("30m", "30 minutes"),
-    ("2h", "2 hours"),
-    ("8h", "8 hours"),
-    ("1d", "a day"),
-    ("", "until somebody lifts it"),
-];
+/// The durations on offer. The URL accepts any other.
+const SPANS: [(&str, &str); 5] =
+    [("30m", "30 minutes"), ("2h", "2 hours"), ("8h", "8 hours"), ("1d", "a day"), ("", "until resumed")];
 
-/// What becomes of a monitor.
 pub struct Looking {
     monitor: MonitorName,
     does: Does,
 }
 
 enum Does {
-    /// For so long, as it was written.
+    /// The duration, as typed and parsed; `None` suspends until resumed.
     Suspend(Option<(String, Duration)>),
     Resume,
 }
@@ -47,31 +41,31 @@ impl Looking {
         Ok(Some(Self { monitor: given.must("monitor")?.into(), does }))
     }
 
-    /// What would happen, and what gets less safe.
+    /// The effects of the action, and its risks.
     fn told(&self, now: &MonitorStatus) -> (Vec<String>, Vec<String>) {
         let name = &self.monitor;
         let aside = now.aside().map(|aside| format!("It is {aside} now."));
         let mut happens: Vec<String> = aside.into_iter().collect();
         match &self.does {
             Does::Resume => {
-                happens.push(format!("{name} looks again on every server, and what it finds counts."));
+                happens.push(format!("{name} resumes its checks on every server and can trigger recovery."));
                 (happens, Vec::new())
             }
             Does::Suspend(lasts) => {
                 let until = match lasts {
                     Some((span, _)) => format!("for {span}"),
-                    None => "until somebody has it look again".to_owned(),
+                    None => "until it is resumed".to_owned(),
                 };
-                happens.push(format!("{name} does not look {until}, on any server."));
-                happens.push("What it had found counts no more.".to_owned());
+                happens.push(format!("{name} is suspended on every server {until}."));
+                happens.push("Its previous results are discarded.".to_owned());
                 let mends = match now.mends.as_str() {
-                    "cluster" => "what runs on a server".to_owned(),
+                    "cluster" => "a server's groups".to_owned(),
                     target => target.to_owned(),
                 };
                 let watches =
                     now.watches.as_ref().map_or_else(String::new, |watched| format!(" of {watched}"));
                 let less_safe =
-                    format!("A failure{watches} that only {name} notices does not mend {mends} meanwhile.");
+                    format!("A failure{watches} that only {name} detects triggers no recovery of {mends}.");
                 (happens, vec![less_safe])
             }
         }
@@ -102,7 +96,7 @@ impl Deed for Looking {
         match &self.does {
             Does::Suspend(Some((text, _))) => format!("Suspend {} for {text}", self.monitor),
             Does::Suspend(None) => format!("Suspend {}", self.monitor),
-            Does::Resume => format!("Have {} look again", self.monitor),
+            Does::Resume => format!("Resume {}", self.monitor),
         }
     }
 
@@ -122,7 +116,7 @@ impl Deed for Looking {
         let address = format!("/plan?do=monitor-suspend&monitor={}", quoted(self.monitor.as_str()));
         let content = html! {
             @if let Some(chosen) = chosen {
-                nav.spans aria-label="How long" { @for (span, words) in SPANS {
+                nav.spans aria-label="Duration" { @for (span, words) in SPANS {
                     a href={ (address) "&for=" (span) } aria-current=[(span == chosen).then_some("true")] { (words) }
                 } }
             }

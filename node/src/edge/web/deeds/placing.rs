@@ -1,4 +1,5 @@
-//! Groups, resources of their own and servers: what follows from a deed says the forecast of the placement.
+//! Actions that change the placement of groups and standalone resources. Their dry run is the placement
+//! forecast.
 
 use async_trait::async_trait;
 use maud::html;
@@ -21,25 +22,43 @@ use crate::{
     },
 };
 
-/// What an operator wants of the placement.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Placing {
-    /// A group elsewhere.
-    Move { group: GroupName, to: Option<ServerName> },
-    /// A group online.
-    Start { group: GroupName, on: Option<ServerName> },
-    /// A group offline.
-    Stop { group: GroupName },
-    /// The instances of a resource online, or that of a server.
-    StartResource { resource: ResourceName, on: Option<ServerName> },
-    /// The instances of a resource offline, or that of a server.
-    StopResource { resource: ResourceName, on: Option<ServerName> },
-    /// An instance of a resource elsewhere.
-    MoveResource { resource: ResourceName, from: Option<ServerName>, to: Option<ServerName> },
-    /// The groups of a server elsewhere.
-    Standby { server: ServerName },
-    /// Groups on a server again.
-    Resume { server: ServerName },
+    Move {
+        group: GroupName,
+        to: Option<ServerName>,
+    },
+    Start {
+        group: GroupName,
+        on: Option<ServerName>,
+    },
+    Stop {
+        group: GroupName,
+    },
+    /// Starts all instances of a resource, or the one on a server.
+    StartResource {
+        resource: ResourceName,
+        on: Option<ServerName>,
+    },
+    /// Stops all instances of a resource, or the one on a server.
+    StopResource {
+        resource: ResourceName,
+        on: Option<ServerName>,
+    },
+    /// Relocates one instance of a resource.
+    MoveResource {
+        resource: ResourceName,
+        from: Option<ServerName>,
+        to: Option<ServerName>,
+    },
+    /// Moves all groups off a server.
+    Standby {
+        server: ServerName,
+    },
+    /// Ends a server's standby.
+    Resume {
+        server: ServerName,
+    },
 }
 
 impl Placing {
@@ -161,7 +180,7 @@ impl Deed for Placing {
                 format!("Move {resource}{}{}", place("from", from), place("to", to))
             }
             Self::Standby { server } => format!("Put {server} on standby"),
-            Self::Resume { server } => format!("Give groups again to {server}"),
+            Self::Resume { server } => format!("Resume {server}"),
         }
     }
 
@@ -188,7 +207,7 @@ impl Deed for Placing {
         let plan = seen.app.plan_forecast(seen.by, &self.supposed(seen.app)?).await?;
         let force =
             plan.steps.iter().any(|step| step.kind == "asked" && step.text.contains(" --force (it stops "));
-        // Not when: that differs by how long things took last time.
+        // Omits the times, which vary with past measurements.
         let then: Vec<_> = plan.steps.iter().map(|step| (&step.kind, &step.group, &step.server)).collect();
         let ends: Vec<_> = plan.interruptions.iter().map(|one| (&one.group, &one.from, &one.to)).collect();
         let told = format!("{then:?} {ends:?} {:?} {}", plan.down, plan.ending);
