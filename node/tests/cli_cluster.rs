@@ -208,6 +208,31 @@ async fn without_a_quorum_status_answers_and_changes_are_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn status_is_short_for_cluster_status() {
+    let with_quorum = FakeNode::new(Registry::running(), true);
+    let without_quorum = FakeNode::without_quorum(Registry::running());
+    for node in [with_quorum, without_quorum] {
+        let (data, _stop) = served(app(node, willing())).await;
+        let short = run(data.path(), &["status"]).await;
+        let long = run(data.path(), &["cluster", "status"]).await;
+        assert_eq!((short.status.code(), err(&short)), (long.status.code(), err(&long)));
+        // The tables show elapsed times, which may differ between two calls.
+        let summary = |output: &Output| out(output).split("\n\n").next().unwrap().to_owned();
+        assert!(summary(&short).contains("demo"), "{short:?}");
+        assert_eq!(summary(&short), summary(&long));
+
+        let short = run(data.path(), &["status", "--json"]).await;
+        let long = run(data.path(), &["cluster", "status", "--json"]).await;
+        let short: serde_json::Value = serde_json::from_slice(&short.stdout).unwrap();
+        let long: serde_json::Value = serde_json::from_slice(&long.stdout).unwrap();
+        for key in ["cluster", "revision", "confirmed"] {
+            assert!(!short[key].is_null(), "{key}: {short}");
+            assert_eq!(short[key], long[key], "{key}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_push_reports_each_server_and_a_refusal_changes_nothing() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("cluster.toml");

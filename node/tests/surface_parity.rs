@@ -15,6 +15,8 @@ const OTHER_WORDS: &[&str] =
     &["lab", "witness", "watch-database", "faces", "guard", "node", "__names", "__stand-in", "__demo-http"];
 /// Between servers, or between a server and a witness.
 const OTHER_SERVICES: &[&str] = &["TieBreak", "Peer", "Mirror"];
+/// Short forms of other commands.
+const SHORTCUTS: &[&str] = &["status"];
 
 fn all() -> Vec<Intention> {
     intentions::all(&calls())
@@ -60,7 +62,7 @@ fn rpcs() -> BTreeSet<String> {
 fn verbs() -> BTreeSet<String> {
     let mut verbs = BTreeSet::new();
     for noun in CommandLine::command().get_subcommands() {
-        if OTHER_WORDS.contains(&noun.get_name()) {
+        if OTHER_WORDS.contains(&noun.get_name()) || SHORTCUTS.contains(&noun.get_name()) {
             continue;
         }
         if noun.has_subcommands() {

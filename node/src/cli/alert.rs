@@ -20,40 +20,40 @@ use crate::app::{
 /// `tasuki alert …`
 #[derive(Debug, Subcommand)]
 pub enum AlertVerb {
-    /// Print what operators should know, of all servers, the oldest first
+    /// List the alerts of all servers, oldest first
     List {
-        /// Only since: a span before now, like 12h, or a time, like "2026-11-22 23:00" (UTC)
+        /// Only alerts since WHEN: a duration before now, like 12h, or a time, like "2026-11-22 23:00" (UTC)
         #[arg(long, value_name = "WHEN", value_parser = since)]
         since: Option<Since>,
-        /// Only until, said in the same way
+        /// Only alerts until WHEN (same format as --since)
         #[arg(long, value_name = "WHEN", value_parser = since)]
         until: Option<Since>,
-        /// Only what matters so much, or more
+        /// Only alerts of this severity or higher
         #[arg(long, value_name = "LEVEL", value_parser = PossibleValuesParser::new(Severity::ALL.map(Severity::word)))]
         level: Option<String>,
-        /// Only about this server, group, monitor or volume
+        /// Only alerts about this server, group, monitor or volume
         #[arg(long, value_name = "NAME")]
         about: Option<String>,
-        /// Only with this in the text, the kind or the code
+        /// Only alerts whose text, kind or code contains TEXT
         #[arg(long, value_name = "TEXT")]
         text: Option<String>,
-        /// Only what nobody has seen
+        /// Only unacknowledged alerts
         #[arg(long)]
         unseen: bool,
-        /// At most so many (default: 50; with --since, all)
+        /// Maximum number of alerts (default: 50; with --since, all)
         #[arg(long, short = 'n', value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
         limit: Option<u32>,
     },
-    /// Note for everybody that you have seen alerts
+    /// Acknowledge alerts for the whole cluster
     Seen {
-        /// Their numbers
+        /// Alert IDs
         #[arg(value_name = "ID", required_unless_present = "all")]
         ids: Vec<u64>,
-        /// All that there are
+        /// Acknowledge all alerts
         #[arg(long, conflicts_with = "ids")]
         all: bool,
     },
-    /// Send a trial message by every way that is configured, and say what came back
+    /// Send a test notification through every configured channel and show the responses
     Test,
 }
 
@@ -83,7 +83,7 @@ pub(super) async fn perform(context: &Context, verb: AlertVerb) -> Result<ExitCo
             } else {
                 ids.into_iter().collect()
             };
-            let said = format!("{} noted as seen", if ids.len() == 1 { "it is" } else { "they are" });
+            let said = format!("{} acknowledged", if ids.len() == 1 { "alert" } else { "alerts" });
             accepted_as(context, client.alert_seen(ids).await?, &said)?;
         }
         AlertVerb::Test => {
@@ -97,7 +97,7 @@ pub(super) async fn perform(context: &Context, verb: AlertVerb) -> Result<ExitCo
     Ok(ExitCode::SUCCESS)
 }
 
-/// Alerts as a table.
+/// Renders alerts as a table.
 #[must_use]
 pub fn render(alerts: &[Alert], color: bool) -> String {
     if alerts.is_empty() {
@@ -105,12 +105,12 @@ pub fn render(alerts: &[Alert], color: bool) -> String {
     }
     let row = |alert: &Alert| {
         let (level, style) = match alert.severity {
-            _ if alert.over => ("over", Style::Good),
+            _ if alert.over => ("resolved", Style::Good),
             Severity::Info => ("info", Style::Plain),
             Severity::Warning => ("warning", Style::Warn),
             Severity::Error => ("error", Style::Bad),
         };
-        // The others do not know of it yet.
+        // An alert has no ID until it has reached the registry.
         let id = if alert.id == 0 { "-".to_owned() } else { alert.id.to_string() };
         let seen = alert.seen.as_ref().map_or_else(String::new, |seen| seen.by.clone());
         vec![
@@ -124,7 +124,7 @@ pub fn render(alerts: &[Alert], color: bool) -> String {
         ]
     };
     let rows: Vec<_> = alerts.iter().map(row).collect();
-    table(&["ID", "WHEN", "LEVEL", "SERVER", "WHAT", "PAGE", "SEEN BY"], &rows, color)
+    table(&["ID", "TIME", "LEVEL", "SERVER", "MESSAGE", "CODE", "SEEN BY"], &rows, color)
 }
 
 fn outcome(tried: &[NoticeTried], color: bool) -> String {
@@ -136,5 +136,5 @@ fn outcome(tried: &[NoticeTried], color: bool) -> String {
             vec![one.outlet.clone().into(), state, one.said.clone().into()]
         })
         .collect();
-    table(&["BY", "OUTCOME", "WHAT CAME BACK"], &rows, color)
+    table(&["CHANNEL", "RESULT", "RESPONSE"], &rows, color)
 }

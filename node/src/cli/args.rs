@@ -1,5 +1,5 @@
-//! The nouns of the command line, and what several of them understand. The verbs of a noun are in its
-//! file.
+//! The top-level commands and the options that several commands share. Each command's subcommands are defined
+//! in its own file.
 
 use std::{path::PathBuf, time::Duration};
 
@@ -20,34 +20,34 @@ use super::{
 
 const AFTER_HELP: &str = "\
 Exit codes:
-  0    done
-  1    failed
+  0    success
+  1    failure
   2    invalid command line or argument
   3    no such server, group, resource, type, pool or registry key
-  4    refused: in conflict with what is
+  4    refused: conflicts with the current state
   5    no quorum, or the node cannot be reached
   6    permission denied
-  130  interrupted while waiting; what was started goes on
+  130  interrupted while waiting; the operation continues
 
 Errors have stable codes (TSK-nnnn); docs/errors has a page for each.";
 
-/// Keeps services running on a small set of servers
+/// High-availability cluster manager for Linux
 #[derive(Debug, Parser)]
 #[command(name = "tasuki", version, after_help = AFTER_HELP, max_term_width = 100, disable_help_subcommand = true)]
 pub struct CommandLine {
-    /// What every command understands.
+    /// Global options.
     #[command(flatten)]
     pub options: Options,
-    /// What to do.
+    /// The command to run.
     #[command(subcommand)]
     pub word: Word,
 }
 
-/// What every command understands.
+/// Options that every command accepts.
 #[derive(Clone, Debug, Args)]
-#[command(next_help_heading = "Options of every command")]
+#[command(next_help_heading = "Global options")]
 pub struct Options {
-    /// This server's data folder; its node is called over the socket in it
+    /// This server's data directory, which holds the node's local socket
     #[arg(
         long,
         global = true,
@@ -57,10 +57,10 @@ pub struct Options {
         default_value = "/var/lib/tasuki"
     )]
     pub data: PathBuf,
-    /// Call the node of another server instead, at ADDRESS or ADDRESS:PORT
+    /// Connect to another server's node instead, at ADDRESS or ADDRESS:PORT
     #[arg(long, global = true, env = "TASUKI_ADDRESS", hide_env_values = true, value_name = "ADDRESS")]
     pub address: Option<String>,
-    /// Folder with ca.pem and a client certificate (admin.pem and admin.key, or one other pair)
+    /// Directory with ca.pem and a client certificate (admin.pem and admin.key, or one other pair)
     #[arg(long, global = true, env = "TASUKI_IDENTITY", hide_env_values = true, value_name = "DIR")]
     pub identity: Option<PathBuf>,
     /// Print JSON instead of tables
@@ -82,147 +82,149 @@ pub enum Color {
     Never,
 }
 
-/// The first word.
+/// The top-level command.
 #[derive(Debug, Subcommand)]
 pub enum Word {
-    /// An operator's command.
+    /// An administration command.
     #[command(flatten)]
     Noun(Noun),
-    /// Run a whole cluster on this machine, to try it out
+    /// Run a test cluster on this machine
     Lab(LabArgs),
-    /// Be a witness of one or more clusters, from a machine that runs no groups
+    /// Run a witness (quorum device) for one or more clusters, on a machine that runs no groups
     Witness(WitnessArgs),
-    /// Watch a database in the foreground, and end when it does not answer any more
+    /// Monitor a database in the foreground, and exit when it stops responding
     WatchDatabase(WatchDatabaseArgs),
-    /// The guard process
+    /// Run the guard process, which starts the node and self-fences the server
     #[command(hide = true)]
     Guard(GuardArgs),
-    /// The node process, started by the guard
+    /// Run the node process (started by the guard)
     #[command(hide = true)]
     Node(NodeArgs),
 }
 
-/// An operator's commands.
+/// Administration commands.
 #[derive(Debug, Subcommand)]
 pub enum Noun {
-    /// The cluster as a whole
+    /// Show the state of the cluster (short for `tasuki cluster status`)
+    Status,
+    /// Create, inspect and control the cluster
     #[command(subcommand)]
     Cluster(ClusterVerb),
-    /// Failover groups
+    /// Start, stop and move failover groups
     #[command(subcommand)]
     Group(GroupVerb),
-    /// Resources that stand for themselves, outside groups
+    /// Manage standalone resources (outside groups)
     #[command(subcommand)]
     Resource(ResourceVerb),
-    /// Resource types
+    /// Manage resource types
     #[command(subcommand)]
     Type(TypeVerb),
-    /// Server pools
+    /// Manage server pools
     #[command(subcommand)]
     Pool(PoolVerb),
-    /// Servers
+    /// Add, remove, drain and shut down servers
     #[command(subcommand)]
     Server(ServerVerb),
-    /// One server without a cluster
+    /// Run a single server without a cluster
     #[command(subcommand)]
     Single(SingleVerb),
-    /// The parts that Tasuki itself is made of
+    /// Inspect Tasuki's own components
     #[command(subcommand)]
     Stack(StackVerb),
-    /// Fencing: devices that make sure that another server has stopped
+    /// Fence servers (STONITH) and test fencing devices
     #[command(subcommand)]
     Fence(FenceVerb),
-    /// Mirrored disks, whose data every server of their group has
+    /// Manage mirrored disks (replicated volumes)
     #[command(subcommand)]
     Mirror(MirrorVerb),
-    /// Monitors: what they find, and whether they look
+    /// Inspect, suspend and resume monitors (health checks)
     #[command(subcommand)]
     Monitor(MonitorVerb),
-    /// Voting files on storage that the servers share
+    /// Manage voting files on shared storage
     #[command(subcommand)]
     Vote(VoteVerb),
-    /// The cluster configuration
+    /// Validate, push and roll back the cluster configuration
     #[command(subcommand)]
     Config(ConfigVerb),
-    /// The cluster registry with its backups, and the local registry of this server
+    /// Inspect, back up and restore the cluster registry and the local registry
     #[command(subcommand)]
     Registry(RegistryVerb),
-    /// What a server must know of its cluster before it has started
+    /// Inspect the profile: a server's signed bootstrap configuration
     #[command(subcommand)]
     Profile(ProfileVerb),
-    /// What operators should know, of all servers
+    /// List and acknowledge cluster alerts
     #[command(subcommand)]
     Alert(AlertVerb),
-    /// What happens, as it happens
+    /// Follow cluster events
     #[command(subcommand)]
     Event(EventVerb),
-    /// The keys by which members know each other and operators
+    /// Rotate the cluster's keys and certificate authority
     #[command(subcommand)]
     Keys(KeysVerb),
-    /// Run a command while no other server does, by a named lock
+    /// Run a command while holding a cluster-wide lock
     Lock(LockArgs),
-    /// Crews: programs on any server that see each other come and go
+    /// Join and list crews (cluster-wide process groups)
     #[command(subcommand)]
     Crew(CrewVerb),
-    /// Logs of all servers
+    /// Collect a support bundle from all servers
     #[command(subcommand)]
     Log(LogVerb),
-    /// The web manager
+    /// Log in to the web manager
     #[command(subcommand)]
     Web(WebVerb),
-    /// Say why a group or a resource is where it is, and why it is nowhere else
+    /// Explain the placement of a group or resource, and why other servers were not chosen
     Explain {
         /// A group, an instance (db#1), or a resource with all its instances
         name: String,
     },
-    /// Say what would follow if something happened, without doing it
+    /// Simulate a failure or a change without applying it
     Plan(PlanArgs),
-    /// Print what changed, when, by whom and why, oldest first
+    /// Show what changed, when, by whom and why, oldest first
     History(HistoryArgs),
-    /// Say in one line whether all is well, for monitoring: exit code 0 if so, 1 for a warning, 2 if not
+    /// One-line health check for monitoring systems (exit code 0: OK, 1: warning, 2: critical)
     Check,
-    /// Make a decision of this server again, from the input that was kept; list them without an ID
+    /// Replay one of this server's decisions from its recorded input; without an ID, list them
     Replay {
-        /// The decision's number
+        /// Decision ID
         id: Option<u64>,
-        /// List at most so many
+        /// Maximum number of decisions to list
         #[arg(long, short = 'n', default_value_t = 20, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
         limit: u32,
-        /// Read the data folder (--data) rather than ask the node
+        /// Read the data directory (--data) instead of querying the node
         #[arg(long, conflicts_with = "address")]
         offline: bool,
     },
-    /// The commands that operators of other clusters know, as other names of this program
-    #[command(subcommand)]
+    /// CLUSTERPRO and Oracle compatibility commands
+    #[command(subcommand, visible_alias = "compat")]
     Faces(FacesVerb),
-    /// Print a completion script for a shell
+    /// Print a shell completion script
     Completion {
         /// The shell
         shell: clap_complete::Shell,
     },
-    /// Write the man pages of all commands
+    /// Generate the man pages of all commands
     Manual {
-        /// Into this folder
+        /// Output directory
         #[arg(long, value_name = "DIR")]
         to: PathBuf,
     },
-    /// The names that a word of a command line may become, for completion scripts
+    /// Print completion candidates (used by the completion scripts)
     #[command(name = "__names", hide = true)]
     Names {
-        /// What was typed after the program's name; the last word is begun
+        /// The words after the program's name; the last one is incomplete
         #[arg(last = true)]
         words: Vec<String>,
     },
-    /// A command of other cluster software, for agents that call it
+    /// Run a shim for another cluster manager's command (used by resource agents)
     #[command(name = "__stand-in", hide = true)]
     StandIn {
-        /// Which
+        /// Name of the command
         name: String,
-        /// What it is told
+        /// Its arguments
         #[arg(last = true)]
         words: Vec<String>,
     },
-    /// A small HTTP service for demonstrations
+    /// Run a small HTTP service for demonstrations
     #[command(name = "__demo-http", hide = true)]
     DemoHttp(DemoHttpArgs),
 }
@@ -233,39 +235,39 @@ pub struct Waiting {
     /// Do not wait for the outcome
     #[arg(long)]
     pub no_wait: bool,
-    /// Wait for the outcome, which is what happens anyway
+    /// Wait for the outcome (the default)
     #[arg(long, hide = true, conflicts_with = "no_wait")]
     pub wait: bool,
-    /// Wait at most so long, like 30s or 2m (default: as long as it takes)
+    /// Maximum time to wait, like 30s or 2m (default: no limit)
     #[arg(long, value_name = "SPAN", value_parser = span, conflicts_with = "no_wait")]
     pub timeout: Option<Duration>,
 }
 
-/// Attributes with their values.
+/// Optional `--attr` flags.
 #[derive(Clone, Debug, Args)]
 pub struct Attributes {
-    /// An attribute, like load=3; `tasuki type show TYPE` shows them
+    /// Set an attribute, like load=3; `tasuki type show TYPE` lists them
     #[arg(long = "attr", value_name = "KEY=VALUE", value_parser = attribute)]
     pub attributes: Vec<(String, String)>,
 }
 
-/// At least one attribute with its value.
+/// At least one `--attr` flag.
 #[derive(Clone, Debug, Args)]
 pub struct SomeAttributes {
-    /// An attribute, like load=3; an empty value is that of its type
+    /// Set an attribute, like load=3; an empty value restores the type's default
     #[arg(long = "attr", value_name = "KEY=VALUE", value_parser = attribute, required = true)]
     pub attributes: Vec<(String, String)>,
 }
 
-/// How an edit of the configuration is made.
+/// Options of commands that edit the configuration.
 #[derive(Clone, Copy, Debug, Args)]
 pub struct Editing {
-    /// Have it checked everywhere, but change nothing
+    /// Validate on every server, but change nothing
     #[arg(long)]
     pub dry_run: bool,
 }
 
-/// `KEY=VALUE`
+/// Parses `KEY=VALUE`.
 pub(super) fn attribute(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((key, value)) if !key.trim().is_empty() => Ok((key.trim().to_owned(), value.to_owned())),
@@ -273,9 +275,10 @@ pub(super) fn attribute(text: &str) -> Result<(String, String), String> {
     }
 }
 
-/// A span with its unit.
+/// Parses a positive duration with its unit.
 pub(crate) fn span(text: &str) -> Result<Duration, String> {
-    let expected = || format!("{text:?} is not a span; write a number and a unit: 500ms, 30s, 5m, 2h, 1d");
+    let expected =
+        || format!("{text:?} is not a duration; write a number and a unit: 500ms, 30s, 5m, 2h, 1d");
     let unit_at = text.find(|c: char| !c.is_ascii_digit()).ok_or_else(expected)?;
     let (number, unit) = text.split_at(unit_at);
     let number: u64 = number.parse().map_err(|_| expected())?;

@@ -25,7 +25,7 @@ use crate::{
     identity::Identity,
 };
 
-/// A backup in short.
+/// Summary of a backup, for `check`.
 #[derive(Serialize)]
 struct Checked {
     file: PathBuf,
@@ -35,7 +35,7 @@ struct Checked {
     groups: Vec<GroupName>,
 }
 
-/// All of one.
+/// Full contents of a backup, for `dump`.
 #[derive(Serialize)]
 struct Dumped {
     #[serde(flatten)]
@@ -55,10 +55,10 @@ async fn written(context: &Context) -> Result<Vec<u8>, AppError> {
     context.connect().await?.patient().await?.registry_backup().await
 }
 
-/// Makes one that this server keeps.
+/// Makes a backup and stores it in this server's data directory.
 pub(super) async fn keep_one(context: &Context) -> Result<Kept, AppError> {
     let data = &context.options.data;
-    // Before anything is asked: a machine that is no server has no place for it.
+    // Fail before the request: a machine that is not a server has nowhere to store it.
     Identity::load(data)?;
     let written = written(context).await?;
     let backup = Backup::read(&written).map_err(AppError::Failed)?;
@@ -85,7 +85,7 @@ pub(super) fn list(context: &Context) -> Result<(), AppError> {
             ]
         };
         let rows: Vec<Vec<Cell>> = all.iter().map(row).collect();
-        table(&["MADE", "REVISION", "BY", "SIZE", "FILE"], &rows, context.out.color)
+        table(&["CREATED", "REVISION", "KIND", "SIZE", "FILE"], &rows, context.out.color)
     })
 }
 
@@ -127,12 +127,13 @@ pub(super) async fn restore(
     let backup = Backup::open(file)?;
     let text = backup.text().ok_or_else(|| BackupError::No {
         file: file.to_owned(),
-        why: "there is no configuration in it".to_owned(),
+        why: "it contains no configuration".to_owned(),
     })?;
     let (name, mut wishes) = (file.display().to_string(), backup.state.wishes());
-    // Thousands of groups take longer than any question.
+    // With thousands of groups this exceeds the usual request timeout.
     let client = context.connect().await?.patient().await?;
-    // R35: this cluster does not know how far the backup's own went on, nor whether it was restored before.
+    // R35: this cluster does not know which epochs the backup's cluster reached, nor whether the backup was
+    // restored before.
     if client.cluster_status().await?.lineage.as_ref() != Some(&backup.origin.lineage) {
         match floor::checked(wall_now(), wishes.epoch, backup.origin.at) {
             Ok(floor) => wishes.epoch = floor,
@@ -152,13 +153,11 @@ pub(super) async fn restore(
         context.out.text("")?;
     }
     let Origin { revision, at, .. } = &backup.origin;
-    if !yes
-        && !context.agrees(&format!("Make what was wanted at {at} (revision {revision}) wanted again?"))?
-    {
+    if !yes && !context.agrees(&format!("Restore the desired state of {at} (revision {revision})?"))? {
         return Err(AppError::Coded {
             code: "TSK-1788".to_owned(),
-            message: format!("nothing was changed: going back to the wishes of {at} was not confirmed"),
-            remedy: "say --yes if this is what you want".to_owned(),
+            message: format!("nothing was changed: restoring the desired state of {at} was not confirmed"),
+            remedy: "use --yes to confirm".to_owned(),
             exit: Exit::Usage,
         });
     }

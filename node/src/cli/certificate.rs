@@ -1,5 +1,5 @@
-//! `tasuki cluster certificate`, and `tasuki cluster certificate list | revoke | renew`. A certificate is signed with the
-//! authority's key of this server, which a node hands to nobody; the node, where there is one, lists it.
+//! `tasuki cluster certificate [list | revoke | renew]`. A new certificate is signed locally with this
+//! server's CA key, which the node never hands out, and is then registered with the node if that is running.
 
 use std::{
     path::{Path, PathBuf},
@@ -30,19 +30,19 @@ use crate::{
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 pub struct CertificateArgs {
-    /// What else is done with certificates
+    /// Other certificate operations
     #[command(subcommand)]
     pub verb: Option<CertificateVerb>,
-    /// Who gets it: the name that `tasuki history` shows
+    /// Holder of the certificate: the name that `tasuki history` shows
     #[arg(required = true)]
     pub name: Option<String>,
-    /// What they may do
+    /// Role to grant
     #[arg(long, value_enum, required = true)]
     pub role: Option<RoleArg>,
-    /// A new folder for ca.pem, NAME.pem and NAME.key
+    /// New directory for ca.pem, NAME.pem and NAME.key
     #[arg(long, value_name = "DIR", required = true)]
     pub out: Option<PathBuf>,
-    /// How long it is good for, like 12h or 90d; ten years at most
+    /// Validity period, like 12h or 90d; at most ten years
     #[arg(long, value_name = "SPAN", value_parser = span, default_value = "90d")]
     pub expires: Duration,
 }
@@ -50,39 +50,40 @@ pub struct CertificateArgs {
 /// `tasuki cluster certificate …`
 #[derive(Debug, Subcommand)]
 pub enum CertificateVerb {
-    /// Who may call: members, people and programs outside, and who has a password
+    /// List the certificates of members, users and programs, and the users with a password
     List,
-    /// Make certificates of people and programs good for nothing
+    /// Revoke client certificates
     Revoke(RevokeArgs),
-    /// Get a new certificate for the folder of --identity, as good as the one there, and the authorities to trust
+    /// Renew the certificate in the --identity directory on the same terms, and update the trusted CAs
     Renew,
 }
 
 /// `tasuki cluster certificate revoke`
 #[derive(Debug, Args)]
 pub struct RevokeArgs {
-    /// Whose: all that this person has so far, also those that are not listed
+    /// Revoke all certificates issued to this name so far, including unlisted ones
     #[arg(required_unless_present_any = ["fingerprint", "unlisted"])]
     pub name: Option<String>,
-    /// Only the one with this fingerprint, or this beginning of a listed one
+    /// Revoke only the certificate with this fingerprint, or this prefix of a listed one
     #[arg(long, value_name = "DIGITS", conflicts_with = "name")]
     pub fingerprint: Option<String>,
-    /// All that are not listed, now and later: what a server that was taken out could still sign, for example
+    /// Reject all unlisted certificates, now and in future, such as those that a removed server could still
+    /// sign
     #[arg(long, conflicts_with_all = ["name", "fingerprint"])]
     pub unlisted: bool,
-    /// Yes, whoever calls with them is refused from now on
+    /// Confirm: clients with these certificates are refused from now on
     #[arg(long)]
     pub yes: bool,
 }
 
-/// What the holder of a certificate may do.
+/// The role that a certificate grants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum RoleArg {
-    /// Read
+    /// Read-only access
     Viewer,
-    /// Read; start, stop and move groups, shut servers down
+    /// Read access; start, stop and move groups; shut servers down
     Operator,
-    /// Everything, the configuration and tokens too
+    /// Full access, including the configuration and join tokens
     Admin,
 }
 
@@ -96,7 +97,6 @@ impl From<RoleArg> for Role {
     }
 }
 
-/// Carries it out.
 pub(super) async fn perform(context: &Context, arguments: CertificateArgs) -> Result<(), AppError> {
     let CertificateArgs { verb, name, role, out, expires } = arguments;
     match (verb, name, role, out) {
@@ -108,7 +108,7 @@ pub(super) async fn perform(context: &Context, arguments: CertificateArgs) -> Re
     }
 }
 
-/// Makes the certificate in a folder of its own, and has it listed.
+/// Writes a new certificate to its own directory, and registers it.
 async fn issue(
     context: &Context,
     name: &str,
@@ -131,24 +131,23 @@ async fn issue(
     context.out.show(&value, |_| {
         let folder = out.display();
         format!(
-            "{name} may call cluster {} as {role} until {ends}, with what is in {folder}:\n\n  \
+            "{name} has {role} access to cluster {} until {ends}, with the files in {folder}:\n\n  \
              tasuki --address ADDRESS --identity {folder} cluster status\n  \
              grpcurl -cacert {folder}/ca.pem -cert {folder}/{name}.pem -key {folder}/{name}.key \
              ADDRESS:29001 tasuki.v1.Cluster/Status\n\n\
-             Give it to nobody else. `tasuki cluster certificate revoke {name}` ends it sooner.",
+             Keep the key private. To revoke it: `tasuki cluster certificate revoke {name}`.",
             identity.cluster(),
         )
     })?;
     if let Err(why) = listed {
         context.out.say(&format!(
-            "\n`tasuki cluster certificate list` does not show it: {why}. It is refused where {name}'s certificates \
-             were revoked, or all that are not listed; make it again then, when the node runs."
+            "\n`tasuki cluster certificate list` does not show it: {why}. If {name}'s certificates or all unlisted ones were revoked, it will be refused: issue it again while the node runs."
         ));
     }
     Ok(())
 }
 
-/// Tells this server's node.
+/// Registers the certificate with the local node.
 async fn note(
     context: &Context,
     fingerprint: Option<Fingerprint>,
@@ -162,18 +161,18 @@ async fn note(
     Ok(())
 }
 
-/// Replaces the certificate with which this is asked.
+/// Renews the client certificate in use.
 async fn renew(context: &Context) -> Result<(), AppError> {
     let Some(folder) = context.place().identity else {
-        return Err(AppError::Invalid("whose certificate? Say its folder with --identity".to_owned()));
+        return Err(AppError::Invalid("specify the certificate's directory with --identity".to_owned()));
     };
     let until = replace(context, &folder).await?;
     context.out.show(&json!({ "folder": folder, "expires": until }), |_| {
-        format!("the certificate in {} is good until {until}", folder.display())
+        format!("the certificate in {} is valid until {until}", folder.display())
     })
 }
 
-/// Gets the next one, and says how long it is good.
+/// Fetches and stores a new certificate; returns its expiry time.
 async fn replace(context: &Context, folder: &Path) -> Result<WallTime, AppError> {
     let file = certificate_in(folder)?;
     let public_key = credentials(&file)?.public_key()?;
@@ -183,8 +182,7 @@ async fn replace(context: &Context, folder: &Path) -> Result<WallTime, AppError>
     Ok(renewed.until)
 }
 
-/// Replaces the certificate with which something was asked, if a server has said that it is time. What was asked is done
-/// all the same.
+/// Renews the client certificate if a server has asked for that. A failure here does not fail the command.
 pub(super) async fn keep(context: &Context) {
     let Some(folder) = context.place().identity else { return };
     if context.asides.renew.load(Ordering::Relaxed)
@@ -192,7 +190,7 @@ pub(super) async fn keep(context: &Context) {
     {
         let place = folder.display();
         context.out.say(&format!(
-            "The certificate in {place} is good for some time only, and could not be replaced: {error}"
+            "The certificate in {place} is due for renewal, but could not be renewed: {error}"
         ));
     }
 }
@@ -201,23 +199,23 @@ async fn list(context: &Context) -> Result<(), AppError> {
     let all = context.connect().await?.access_list().await?;
     context.out.show(&json!({ "certificates": all }), |_| {
         let rows: Vec<Vec<Cell>> = all.iter().map(row).collect();
-        table(&["NAME", "ROLE", "STANDING", "SINCE", "UNTIL", "BY", "FINGERPRINT"], &rows, context.out.color)
+        table(&["NAME", "ROLE", "STATUS", "ISSUED", "EXPIRES", "BY", "FINGERPRINT"], &rows, context.out.color)
     })
 }
 
-/// So much of a fingerprint tells certificates apart.
+/// Number of fingerprint digits shown.
 const SHOWN: usize = 16;
 
 fn row(one: &Certificate) -> Vec<Cell> {
     let time = |time: Option<WallTime>| time.map(|time| time.to_string()).unwrap_or_default();
     let standing = match one.standing {
-        Standing::Good => "good".to_owned(),
-        Standing::Unlisted => "good, not listed".to_owned(),
-        Standing::Ended => "ended".to_owned(),
+        Standing::Good => "valid".to_owned(),
+        Standing::Unlisted => "valid, not listed".to_owned(),
+        Standing::Ended => "expired".to_owned(),
         Standing::Revoked => format!("revoked {}", time(one.revoked)).trim_end().to_owned(),
     };
     let key = match one.password {
-        true => "(a password)",
+        true => "(password)",
         false => one.fingerprint.as_ref().map_or("", Fingerprint::as_str),
     };
     vec![
@@ -241,27 +239,23 @@ async fn revoke(context: &Context, which: RevokeArgs) -> Result<(), AppError> {
     let say = |yes| client.access_revoke(key.clone(), name.clone(), unlisted, yes);
     let accepted = match say(yes).await {
         Err(AppError::Coded { code, message, .. })
-            if code == "TSK-1660" && context.agrees(&format!("{message}. Go on?"))? =>
+            if code == "TSK-1660" && context.agrees(&format!("{message}. Continue?"))? =>
         {
             say(true).await?
         }
         done => done?,
     };
-    accepted_as(
-        context,
-        accepted,
-        "refused from now on; the local socket of each server needs no certificate",
-    )
+    accepted_as(context, accepted, "revoked; the local socket of each server needs no certificate")
 }
 
-/// The fingerprint that begins so, if it is one that is known; what was said otherwise.
+/// Expands a prefix to the listed fingerprint that it matches. Without a match, the input is used as it is.
 async fn whole(client: &Client, beginning: &str) -> Result<Fingerprint, AppError> {
     let digits = beginning.replace(':', "").to_lowercase();
     let known = client.access_list().await?.into_iter().filter_map(|one| one.fingerprint);
     let mut fitting: Vec<Fingerprint> = known.filter(|key| key.as_str().starts_with(&digits)).collect();
     match (fitting.pop(), fitting.is_empty()) {
         (Some(_), false) => {
-            Err(AppError::Invalid(format!("several fingerprints begin with {beginning}; say more of it")))
+            Err(AppError::Invalid(format!("several fingerprints begin with {beginning}; give more digits")))
         }
         (Some(key), true) if !digits.is_empty() => Ok(key),
         _ => Ok(Fingerprint::new(digits)),

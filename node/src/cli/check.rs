@@ -1,4 +1,4 @@
-//! `tasuki check`: one line and an exit code, as monitoring wants them.
+//! `tasuki check`: one line and an exit code, for monitoring systems.
 
 use std::{process::ExitCode, time::Duration};
 
@@ -14,7 +14,7 @@ use crate::app::{
     health::{Health, Level, health},
 };
 
-/// Monitoring gives up on its own checks soon after, and then nobody knows why.
+/// Shorter than the usual timeout of monitoring systems, so that they get a reason instead.
 const WITHIN: Duration = Duration::from_secs(8);
 
 pub(super) async fn perform(context: &Context) -> Result<ExitCode, AppError> {
@@ -34,7 +34,7 @@ pub(super) async fn perform(context: &Context) -> Result<ExitCode, AppError> {
     Ok(ExitCode::from(health.level as u8))
 }
 
-/// The level first, then the reasons, whatever they are made of.
+/// Formats the level and the reasons as a single line, even if a reason contains line breaks.
 #[must_use]
 pub fn line(health: &Health, color: bool) -> String {
     let (word, style) = match health.level {

@@ -36,76 +36,77 @@ use crate::{
 /// `tasuki cluster …`
 #[derive(Debug, Subcommand)]
 pub enum ClusterVerb {
-    /// Make a new cluster, with this server as its first member (offline)
+    /// Create a cluster with this server as its first member (offline)
     Init {
-        /// The cluster configuration
+        /// The cluster configuration file
         #[arg(long, value_name = "FILE")]
         config: PathBuf,
-        /// Which server of the configuration this is
+        /// This server's name in the configuration
         #[arg(long, value_name = "NAME")]
         server: String,
     },
-    /// Make this server a member, with a token from `tasuki cluster token`
+    /// Join this server to a cluster, with a token from `tasuki cluster token`
     Join {
         /// A member, as ADDRESS or ADDRESS:PORT
         #[arg(value_name = "ADDRESS")]
         member: String,
-        /// Where else members are, tried in turn
+        /// Further members, tried in order
         #[arg(value_name = "ADDRESS")]
         others: Vec<String>,
-        /// The token
+        /// The join token
         #[arg(long, env = "TASUKI_TOKEN", hide_env_values = true)]
         token: String,
-        /// Which server of the configuration this is
+        /// This server's name in the configuration
         #[arg(long, value_name = "NAME")]
         server: String,
     },
-    /// Go on with this server alone, because the others never come back (offline)
+    /// Force this server to continue alone after the others are permanently lost (offline)
     Recover(RecoverArgs),
-    /// Make a one-time token with which one server may join
+    /// Create a one-time join token for one server
     Token {
-        /// Only this server may use it
+        /// Restrict the token to this server
         #[arg(long, value_name = "NAME")]
         server: Option<String>,
-        /// How long it is good for, like 30m or 1h; seven days at most
+        /// Validity period, like 30m or 1h; at most seven days
         #[arg(long, value_name = "SPAN", value_parser = span, default_value = "1h")]
         expires: Duration,
     },
-    /// Make a certificate with which somebody elsewhere may call the cluster (on a server), list or revoke them
+    /// Issue (on a server), list, revoke or renew client certificates
     Certificate(CertificateArgs),
-    /// Servers with their paths, groups with where they run, and whether the cluster can lose one more server
+    /// Show servers, heartbeat paths and groups, and whether the cluster can lose one more server
     Status,
-    /// Let groups run on unwatched: nothing is started, stopped or moved by itself
+    /// Enter maintenance mode: groups keep running, but nothing is started, stopped or moved automatically
     Suspend,
-    /// Watch the groups again; also calls a shutdown off that has not finished
+    /// Leave maintenance mode; also cancels an unfinished shutdown
     Resume,
     /// Stop every group and every node
     Shutdown {
-        /// What happens to the machines then
+        /// What to do with the machines afterwards
         #[command(flatten)]
         after: After,
-        /// Yes, stop every service of the cluster
+        /// Confirm stopping every service of the cluster
         #[arg(long)]
         yes: bool,
         /// How long to wait
         #[command(flatten)]
         wait: Waiting,
     },
-    /// Every time that follows from `detect`, and the names of three in older systems
+    /// Show all timeouts derived from `detect`, and the names that other cluster managers use for three of
+    /// them
     Times,
-    /// How far the servers' clocks are apart, and what keeps each of them right
+    /// Show the clock offsets between servers, and each server's time synchronisation
     Clocks,
-    /// The live supervision tree of the node
+    /// Show the node's live supervision tree
     Tree,
 }
 
-/// What follows a shutdown.
+/// What to do with a machine after a shutdown.
 #[derive(Clone, Copy, Debug, Args)]
 pub struct After {
-    /// Reboot the machine then
+    /// Reboot the machine afterwards
     #[arg(long, conflicts_with = "poweroff")]
     pub reboot: bool,
-    /// Power the machine off then
+    /// Power the machine off afterwards
     #[arg(long)]
     pub poweroff: bool,
 }
@@ -125,7 +126,7 @@ pub(super) async fn perform(context: &Context, verb: ClusterVerb) -> Result<Exit
         }
         ClusterVerb::Suspend => {
             let accepted = context.connect().await?.cluster_suspend().await?;
-            accepted_as(context, accepted, "the cluster is suspended: groups run on, unwatched")?;
+            accepted_as(context, accepted, "the cluster is suspended: groups keep running, unmanaged")?;
         }
         ClusterVerb::Resume => {
             let accepted = context.connect().await?.cluster_resume().await?;
@@ -162,7 +163,7 @@ async fn shutdown(
     before.until_left(context, accepted, wait).await
 }
 
-/// Prints that an intention was accepted.
+/// Prints that an operation was accepted, with its revision.
 pub(super) fn accepted_as(context: &Context, accepted: Accepted, text: &str) -> Result<(), AppError> {
     let revision = accepted.revision;
     context.out.show(&json!({ "revision": revision }), |_| format!("{text} (revision {revision})"))
@@ -200,10 +201,10 @@ pub(super) fn show_token(
         let name = server.unwrap_or("NAME");
         let (who, verb, option) = match witness {
             true => ("witness's machine", "witness join", "name"),
-            false => ("server that joins", "cluster join", "server"),
+            false => ("joining server", "cluster join", "server"),
         };
         format!(
-            "{text}\n\nGood once, until {expires}. On the {who}:\n  \
+            "{text}\n\nValid for one use, until {expires}. On the {who}:\n  \
              tasuki {verb} {at} --{option} {name} --token {text}"
         )
     })
@@ -214,8 +215,8 @@ fn init(context: &Context, file: &Path, server: ServerName) -> Result<(), AppErr
     found(context, &loaded, file, server, Vec::new())
 }
 
-/// Makes a cluster without any node: identity first, because it refuses a folder that is taken. `besides` are further
-/// addresses at which the server may be called.
+/// Creates a cluster offline. The identity is created first, because that step refuses a data directory that
+/// is in use. `besides` are further addresses for the server's certificate.
 pub(super) fn found(
     context: &Context,
     loaded: &Loaded,
@@ -250,10 +251,10 @@ pub(super) fn found(
     });
     context.out.show(&value, |_| {
         format!(
-            "cluster {} is made, with {server} as its first member, in {}\n\n\
+            "cluster {} was created, with {server} as its first member, in {}\n\n\
              Start it:            systemctl enable --now tasuki\n\
-             For each other one:  tasuki cluster token --server NAME\n\
-             Operators elsewhere use admin.pem, admin.key and ca.pem of {}",
+             To add a server:     tasuki cluster token --server NAME\n\
+             For remote access, use admin.pem, admin.key and ca.pem in {}",
             identity.cluster(),
             data.display(),
             data.join("identity").display()
@@ -261,7 +262,7 @@ pub(super) fn found(
     })
 }
 
-/// What stands in a file that shall be a voting file is somebody's.
+/// Refuses to overwrite existing data with a voting file.
 fn blank(files: &[PathBuf]) -> Result<(), AppError> {
     for path in files {
         let refuse = |why: String| -> AppError { VoteError::NotUsable(why).into() };
@@ -273,7 +274,7 @@ fn blank(files: &[PathBuf]) -> Result<(), AppError> {
                 return Err(refuse(format!("{path} is a voting file of cluster {}", header.cluster)));
             }
             Ok(Examined::Unknown) => {
-                return Err(refuse(format!("{} holds something that is no voting file", path.display())));
+                return Err(refuse(format!("{} contains data and is not a voting file", path.display())));
             }
             Err(error) => return Err(refuse(error.to_string())),
         }
@@ -281,7 +282,7 @@ fn blank(files: &[PathBuf]) -> Result<(), AppError> {
     Ok(())
 }
 
-/// The founder makes the voting files, and nobody ever again without being asked.
+/// Only the founder creates voting files automatically; later it takes an explicit command.
 fn make_votes(identity: &Identity, config: &ClusterConfig) -> Result<(), AppError> {
     let owner = Owner { lineage: identity.lineage().clone(), cluster: identity.cluster().to_owned() };
     for path in &config.settings.votes.files {
@@ -291,7 +292,7 @@ fn make_votes(identity: &Identity, config: &ClusterConfig) -> Result<(), AppErro
     Ok(())
 }
 
-/// Joins: verifies the other end, then sends the secret, then keeps what comes back.
+/// Verifies the member, sends the token's secret, and stores the response.
 async fn join(
     context: &Context,
     members: &[String],
@@ -300,13 +301,13 @@ async fn join(
 ) -> Result<(), AppError> {
     let token = Token::parse(token)?;
     let data = &context.options.data;
-    // Prepared before anything is sent: a token must not be used up for a folder that is taken.
+    // Prepared before anything is sent, so that a data directory in use does not waste the token.
     let request = KeyRequest::again(data, &server, &token)?;
     let joining = Joining { token: &token, server: &server, key: &request, witness: false };
     let admission = joining.ask(members, is_busy).await?;
     let raft_id = admission.welcome.raft_id;
     let admitted = request.check(admission.welcome, &token)?;
-    // The identity comes last: without it all of this can be done again.
+    // The identity is written last: until it exists, the join can be repeated.
     keep_local(data, &admitted.identity, &admission.config)?;
     save(&Bootstrap::Join { raft_id, config: admission.config, members: admission.members }, data)?;
     let identity = admitted.keep()?;
@@ -326,12 +327,12 @@ async fn join(
     })
 }
 
-/// Says why a join takes longer.
+/// Reports why a join is being retried.
 pub(super) fn is_busy(error: &AppError) {
-    eprintln!("asking again, because {error}");
+    eprintln!("retrying: {error}");
 }
 
-/// The first profile, in its file and in the local registry, and the backup that is made at install.
+/// Writes the first profile to its file and to the local registry, and makes the initial backup.
 fn keep_local(data: &Path, identity: &Identity, config: &ClusterConfig) -> Result<(), AppError> {
     let first = Profile::first(identity.lineage().clone(), config);
     let signed = SignedProfile::sign(identity, first)?;

@@ -1,4 +1,4 @@
-//! `tasuki log collect`: what every server has to say, in one archive.
+//! `tasuki log collect`: writes a support bundle with the logs and state of every server.
 
 use std::{
     ffi::OsString,
@@ -33,28 +33,28 @@ use crate::{
 /// `tasuki log …`
 #[derive(Debug, Subcommand)]
 pub enum LogVerb {
-    /// Gather logs, settings, state and last decisions of all servers in one archive, without passwords
+    /// Collect logs, settings, state and recent decisions of all servers in one archive, without passwords
     Collect(CollectArgs),
 }
 
 /// `tasuki log collect`
 #[derive(Debug, Args)]
 pub struct CollectArgs {
-    /// Write it there: a file, a folder, or - for stdout (default: tasuki-CLUSTER-TIME.tar.gz, here)
+    /// Output file or directory, or - for stdout (default: ./tasuki-CLUSTER-TIME.tar.gz)
     #[arg(long, short, value_name = "FILE")]
     pub output: Option<PathBuf>,
-    /// Only what was logged since: a span before now, like 12h, or a time, like "2026-11-22 23:00" (UTC)
+    /// Only logs since WHEN: a duration before now, like 12h, or a time, like "2026-11-22 23:00" (UTC)
     #[arg(long, value_name = "WHEN", value_parser = since, default_value = "1d")]
     pub since: Since,
-    /// Only of this server (repeatable)
+    /// Only this server (repeatable)
     #[arg(long, value_name = "SERVER")]
     pub server: Vec<String>,
 }
 
-/// An archive that was written.
+/// Summary of a written archive.
 #[derive(Serialize)]
 struct Collected {
-    /// Where; nothing for stdout.
+    /// `None` for stdout.
     file: Option<PathBuf>,
     servers: Vec<OfServer>,
 }
@@ -63,9 +63,9 @@ struct Collected {
 struct OfServer {
     server: ServerName,
     files: usize,
-    /// Of all files, before they are packed.
+    /// Total size before compression.
     bytes: u64,
-    /// Why there is no more of it.
+    /// Why this server's data is incomplete.
     missing: Option<String>,
 }
 
@@ -76,7 +76,7 @@ pub(super) async fn perform(context: &Context, verb: LogVerb) -> Result<(), AppE
     collect(context, output, wanted).await
 }
 
-/// Writes an archive, and says what is in it.
+/// Writes the archive and reports its contents.
 pub(super) async fn collect(
     context: &Context,
     output: Option<PathBuf>,
@@ -85,7 +85,7 @@ pub(super) async fn collect(
     let client = context.connect().await?;
     if output.as_deref() == Some(Path::new("-")) {
         if io::stdout().is_terminal() {
-            let text = "an archive is nothing for a terminal: name a file, or lead stdout somewhere";
+            let text = "cannot write an archive to a terminal: name a file, or redirect stdout";
             return Err(AppError::Invalid(text.to_owned()));
         }
         let pieces = client.log_collect(wanted).await?;
@@ -99,10 +99,11 @@ pub(super) async fn collect(
             folder.unwrap_or_default().join(name_of(&cluster, wall_now()))
         }
     };
-    // Half an archive does not pass for a whole one.
+    // Write to a temporary name, so that a partial archive is never mistaken for a complete one.
     let mut draft = OsString::from(".");
-    draft
-        .push(place.file_name().ok_or_else(|| AppError::Invalid(format!("{} is no file", place.display())))?);
+    draft.push(
+        place.file_name().ok_or_else(|| AppError::Invalid(format!("{} is not a file", place.display())))?,
+    );
     draft.push(".new");
     let draft = place.with_file_name(draft);
     let failed = |error: io::Error| AppError::File(format!("{}: {error}", place.display()));

@@ -1,7 +1,7 @@
 //! `tasuki completion SHELL`
 //!
-//! What `clap_complete` writes knows every word of the command line. The names of the cluster's servers,
-//! groups and so on are added: the scripts ask `tasuki __names` for them when the tabulator is pressed.
+//! `clap_complete` covers commands and options. This module adds the names of servers, groups and so on,
+//! which the scripts get from `tasuki __names` when Tab is pressed.
 
 use std::io;
 
@@ -21,8 +21,8 @@ _tasuki_with_names() {
 complete -F _tasuki_with_names -o bashdefault -o default tasuki
 "#;
 
-/// Comes where the script would offer files; the words of the whole line are kept by its first function,
-/// because those below it see only their own.
+/// Replaces file completion. The script's top-level function saves the whole line, because nested functions
+/// see only their own words.
 const ZSH: &str = r#"(( $+functions[_tasuki_names] )) ||
 _tasuki_names() {
     local -a names
@@ -43,9 +43,8 @@ end
 complete -c tasuki -n 'not string match -q -- "-*" (commandline -ct)' -a '(__fish_tasuki_names)'
 "#;
 
-/// Prints the script.
 pub(super) fn perform(shell: Shell) -> Result<(), AppError> {
-    // Made in memory first: the generator panics when its writer fails, as a closed pipe would.
+    // Generate into memory first: the generator panics when its writer fails, as a closed pipe would.
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut CommandLine::command(), "tasuki", &mut script);
     let script = with_names(shell, &String::from_utf8_lossy(&script));
@@ -56,7 +55,7 @@ pub(super) fn perform(shell: Shell) -> Result<(), AppError> {
 fn with_names(shell: Shell, script: &str) -> String {
     match shell {
         Shell::Bash => script.to_owned() + BASH,
-        // An option that takes a value ends so, unless it is known which values.
+        // Options that take a free-form value end in `-r`.
         Shell::Fish => script.replace(" -r\n", " -r -a '(__fish_tasuki_names)'\n") + FISH,
         Shell::Zsh => script
             .replacen("_tasuki() {\n", ZSH_TYPED, 1)

@@ -1,4 +1,4 @@
-//! `tasuki config check | push | show`; `diff` and `rollback` are in a file of their own.
+//! `tasuki config check | build | push | show`; `diff` and `rollback` are in `versions.rs`.
 
 use std::{
     fs::{self, OpenOptions},
@@ -29,48 +29,48 @@ use crate::{
 /// `tasuki config …`
 #[derive(Debug, Subcommand)]
 pub enum ConfigVerb {
-    /// Find the mistakes in a configuration file (offline)
+    /// Validate a configuration file (offline)
     Check {
-        /// The file
+        /// The configuration file
         file: PathBuf,
-        /// Do not look for the scripts on this machine
+        /// Do not check that the scripts exist on this machine
         #[arg(long)]
         no_scripts: bool,
     },
-    /// Describe a cluster step by step in a browser on this machine, and save it as a file (offline)
+    /// Build a configuration file step by step in a local browser (offline)
     Build {
-        /// The file, or its folder, where scripts lie beside it
+        /// The file, or the directory that holds it and its scripts
         #[arg(default_value = ".")]
         file: PathBuf,
-        /// The port on this machine; any that is free when not given
+        /// Local port to listen on (0: any free port)
         #[arg(long, default_value_t = 0)]
         port: u16,
     },
-    /// Make a file the cluster's configuration, after every server has checked it
+    /// Validate a configuration file on every server, then apply it
     Push {
-        /// The file
+        /// The configuration file
         file: PathBuf,
-        /// Have it checked everywhere, but change nothing
+        /// Validate on every server, but change nothing
         #[arg(long)]
         dry_run: bool,
-        /// Do not ask before something stops; only a terminal is asked
+        /// Do not ask before stopping resources (the prompt appears only on a terminal)
         #[arg(long)]
         yes: bool,
     },
-    /// Print the present configuration
+    /// Print the current configuration
     Show,
-    /// Print the lines in which two configurations differ
+    /// Show the differences between two configuration revisions
     Diff {
-        /// The revision that made one, or any at which it was the present one
+        /// Any revision at which the first configuration was current
         from: u64,
-        /// The same for the other; the present configuration when not given
+        /// The same for the second (default: the current configuration)
         to: Option<u64>,
     },
-    /// Make an earlier configuration the cluster's again, as a new revision
+    /// Restore an earlier configuration as a new revision
     Rollback {
-        /// The revision that made it, or any at which it was the present one
+        /// Any revision at which that configuration was current
         revision: u64,
-        /// Yes, do it; otherwise show what would follow
+        /// Apply the rollback; without this flag, only show its effects
         #[arg(long)]
         yes: bool,
     },
@@ -92,12 +92,12 @@ pub(super) async fn perform(context: &Context, verb: ConfigVerb) -> Result<(), A
     }
 }
 
-/// Reads a configuration file as the node would; every mistake is an error of its own.
+/// Loads a configuration file as the node would, and reports each problem separately.
 pub(super) fn load(context: &Context, file: &Path) -> Result<tasuki_config::Loaded, AppError> {
     tasuki_config::load(file).map_err(|errors| mistakes(context, &errors))
 }
 
-/// The same for a server that is alone: what only a cluster needs may be missing.
+/// Like [`load`] for a single server: cluster-only settings may be missing.
 pub(super) fn load_alone(
     context: &Context,
     file: &Path,
@@ -144,7 +144,7 @@ fn check(context: &Context, file: &Path, no_scripts: bool) -> Result<(), AppErro
     context.out.show(&value, |_| {
         let mut text = problems_text(&warnings);
         text.push_str(&format!(
-            "{}: no mistakes; cluster {} with {} servers and {} groups",
+            "{}: no errors; cluster {} with {} servers and {} groups",
             file.display(),
             config.settings.name,
             config.servers.len(),
@@ -158,7 +158,9 @@ async fn build(context: &Context, file: &Path, port: u16) -> Result<(), AppError
     let alone = Alone::new(file)?;
     let (listener, link) = alone.listen(port).await?;
     let file = alone.file().display();
-    context.out.say(&format!("For {file}. Open this in a browser on this machine; Ctrl+C ends it."));
+    context
+        .out
+        .say(&format!("Editing {file}. Open this link in a browser on this machine; press Ctrl+C to quit."));
     context.out.show(&json!({ "link": link, "file": alone.file() }), |_| link.clone())?;
     alone.serve(listener).await;
     Ok(())
@@ -168,15 +170,15 @@ async fn push(context: &Context, file: &Path, dry_run: bool, yes: bool) -> Resul
     show_push(context, &push_file(context, file, dry_run, yes).await?)
 }
 
-/// Makes a file the configuration; `yes` asks nobody before something stops.
+/// Pushes a file; `yes` skips the prompt before resources are stopped.
 pub(super) async fn push_file(
     context: &Context,
     file: &Path,
     dry_run: bool,
     yes: bool,
 ) -> Result<Push, AppError> {
-    // Read here first: mistakes have their place in the file, and relative paths mean what they
-    // mean beside it.
+    // Load it locally first, so that errors point into the file and relative paths resolve against its
+    // directory.
     let loaded = load(context, file)?;
     let warnings: Vec<Problem> = loaded.warnings.iter().map(|one| painted(context, one)).collect();
     if !warnings.is_empty() {
@@ -184,26 +186,26 @@ pub(super) async fn push_file(
         context.out.say("");
     }
     let (text, name) = (loaded.to_push(), file.display().to_string());
-    // Thousands of groups take longer than any question.
+    // With thousands of groups this exceeds the usual request timeout.
     let client = context.connect().await?.patient().await?;
     if !dry_run && !yes && context.can_ask() {
         let asked = client.config_push(text.clone(), name.clone(), true);
-        let planned = wait::counting(context, "every server checks it", asked).await?;
+        let planned = wait::counting(context, "validating on every server", asked).await?;
         let stops = stopping(&planned);
-        if !stops.is_empty() && !context.agrees(&format!("{stops} will stop. Push it all the same?"))? {
+        if !stops.is_empty() && !context.agrees(&format!("{stops} will stop. Push anyway?"))? {
             return Err(AppError::Coded {
                 code: "TSK-1729".to_owned(),
                 message: format!("nothing was changed: {stops} would have stopped"),
-                remedy: "put it into the file again, or say --yes if this is what you want".to_owned(),
+                remedy: "add it back to the file, or use --yes to confirm".to_owned(),
                 exit: Exit::Usage,
             });
         }
     }
     let pushed = client.config_push(text, name, dry_run);
-    let pushed = wait::counting(context, "every server checks it and takes it", pushed).await?;
+    let pushed = wait::counting(context, "validating and applying on every server", pushed).await?;
     if let Some(revision) = pushed.revision
         && let Some(origin) = origin(file)
-        // A file of another cluster goes on as that.
+        // A file exported from another cluster keeps its revision line.
         && let Ok(shown) = client.config_show().await
         && Origin::of(&shown.text).is_some_and(|here| here.lineage == origin.lineage)
     {
@@ -212,7 +214,7 @@ pub(super) async fn push_file(
     Ok(pushed)
 }
 
-/// What a push would end, in a few words.
+/// Lists the groups and resources that a push would stop.
 fn stopping(planned: &Push) -> String {
     let stops = planned.consequences.iter().filter(|one| one.change == ResourceChange::Stops);
     let names: Vec<String> = stops
@@ -225,11 +227,11 @@ fn stopping(planned: &Push) -> String {
 }
 
 fn origin(file: &Path) -> Option<Origin> {
-    // A pipe has been read, and is no file that somebody goes on with.
+    // A pipe has already been consumed, and has no revision line to update.
     fs::metadata(file).ok()?.is_file().then(|| Origin::of(&fs::read_to_string(file).ok()?))?
 }
 
-/// The file is the configuration now: its line says so, and it can be changed and pushed again.
+/// Updates the file's revision line after a push, so that it can be edited and pushed again.
 fn follow(context: &Context, file: &Path, revision: Revision) {
     let write = || {
         let text = fs::read_to_string(file).ok()?;
@@ -249,12 +251,11 @@ fn follow(context: &Context, file: &Path, revision: Revision) {
     }
 }
 
-/// Shows what became of a new configuration.
 pub(super) fn show_push(context: &Context, push: &Push) -> Result<(), AppError> {
     context.out.show(push, |push| pushed(push, context.out.color))
 }
 
-/// What each server said to a configuration.
+/// Renders each server's result, and the effects of the push.
 pub(super) fn pushed(push: &Push, color: bool) -> String {
     let rows: Vec<Vec<Cell>> = push
         .servers
@@ -274,7 +275,7 @@ pub(super) fn pushed(push: &Push, color: bool) -> String {
     let mut text = table(&["SERVER", "RESULT", "DETAIL"], &rows, color);
     if !push.consequences.is_empty() {
         let rows: Vec<Vec<Cell>> = push.consequences.iter().map(consequence).collect();
-        text.push_str(&format!("\n{}", table(&["GROUP", "RESOURCE", "WHAT FOLLOWS"], &rows, color)));
+        text.push_str(&format!("\n{}", table(&["GROUP", "RESOURCE", "EFFECT"], &rows, color)));
     }
     match push.revision {
         Some(revision) => format!("{text}\nthe configuration is revision {revision}"),

@@ -18,15 +18,15 @@ use crate::app::{
 /// `tasuki crew …`
 #[derive(Debug, Subcommand)]
 pub enum CrewVerb {
-    /// Be in a crew until this is interrupted, and print a line for each member that comes or goes
+    /// Join a crew until interrupted, and print a line whenever a member joins or leaves
     Join {
-        /// The crew; it need not be there before
+        /// Name of the crew; it is created if necessary
         name: String,
-        /// What to tell the others, like an address
+        /// Text to publish to the other members, such as an address
         #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
         says: String,
     },
-    /// Who is in which crew
+    /// List crews and their members
     List,
 }
 
@@ -45,9 +45,9 @@ pub(super) async fn perform(context: &Context, verb: CrewVerb) -> Result<ExitCod
             state = timeout(patience, states.next()) => state,
             _ = &mut interrupt => return Ok(interrupted()),
         };
-        let silent = || AppError::Unreachable("the node says nothing more of the crew".to_owned());
+        let silent = || AppError::Unreachable("the node stopped sending updates for the crew".to_owned());
         let state = state.map_err(|_| silent())??;
-        // Before it is in, it waits for as long as it takes.
+        // There is no timeout until the join has completed.
         patience = if state.for_ms == 0 { Duration::MAX } else { Duration::from_millis(state.for_ms) };
         if known.as_ref() != Some(&state.programs) {
             context.out.line(&state, |state| {
@@ -58,7 +58,7 @@ pub(super) async fn perform(context: &Context, verb: CrewVerb) -> Result<ExitCod
     }
 }
 
-/// `came  kiki  10.1.0.7:80`
+/// One line per change: `joined  kiki  10.1.0.7:80`.
 fn changes(before: &[Program], now: &[Program], color: bool) -> String {
     let line = |word: &str, style: Style, program: &Program| {
         let line = format!("{}  {}  {}", style.paint(word, color), program.server, program.says);
@@ -66,8 +66,8 @@ fn changes(before: &[Program], now: &[Program], color: bool) -> String {
     };
     let went = before.iter().filter(|program| !now.contains(program));
     let came = now.iter().filter(|program| !before.contains(program));
-    let lines = went.map(|program| line("went", Style::Warn, program));
-    lines.chain(came.map(|program| line("came", Style::Good, program))).collect::<Vec<_>>().join("\n")
+    let lines = went.map(|program| line("left", Style::Warn, program));
+    lines.chain(came.map(|program| line("joined", Style::Good, program))).collect::<Vec<_>>().join("\n")
 }
 
 fn list(crews: &[Shared], color: bool) -> String {
@@ -84,5 +84,5 @@ fn list(crews: &[Shared], color: bool) -> String {
         ]
     };
     let rows = crews.iter().flat_map(|crew| crew.programs.iter().map(|program| row(&crew.name, program)));
-    table(&["CREW", "SERVER", "BY", "SINCE", "SAYS"], &rows.collect::<Vec<_>>(), color)
+    table(&["CREW", "SERVER", "BY", "SINCE", "TEXT"], &rows.collect::<Vec<_>>(), color)
 }

@@ -1,6 +1,5 @@
-//! `tasuki __demo-http`: a small HTTP service for demonstrations and tests. Every request is
-//! answered with one line of JSON that says which server answers, so that a client outside can tell
-//! who held the address when.
+//! `tasuki __demo-http`: a small HTTP service for demonstrations and tests. It answers every request with one
+//! line of JSON that names the server, so that a client can tell which server held the address at any time.
 
 use std::{
     io::{self, Read as _, Write as _},
@@ -13,7 +12,7 @@ use socket2::{Domain, Protocol, Socket, Type};
 use super::args::DemoHttpArgs;
 use crate::app::{AppError, wall_now};
 
-/// A client that says nothing is not waited for.
+/// Read and write timeout per client.
 const PATIENCE: Duration = Duration::from_secs(2);
 /// A request line and headers longer than this are cut off.
 const REQUEST: usize = 8 * 1024;
@@ -30,15 +29,15 @@ pub(super) fn serve(arguments: &DemoHttpArgs) -> Result<(), AppError> {
     );
     for client in listener.incoming() {
         match client {
-            // One at a time: an answer takes microseconds, a silent client gets a thread's patience.
+            // A thread per client, so that a silent one does not block the others.
             Ok(client) => {
                 let answer = answer.clone();
                 let spawned = std::thread::Builder::new().stack_size(64 * 1024).spawn(move || {
-                    // The client has gone: nobody to tell.
+                    // An error only means that the client has disconnected.
                     let _ = reply(client, &answer);
                 });
                 if let Err(error) = spawned {
-                    eprintln!("no thread for a client: {error}");
+                    eprintln!("cannot start a thread for a client: {error}");
                 }
             }
             Err(error) => eprintln!("accept: {error}"),
@@ -47,8 +46,8 @@ pub(super) fn serve(arguments: &DemoHttpArgs) -> Result<(), AppError> {
     Ok(())
 }
 
-/// As the environment of an exec resource says it. The server's own name is asked for first: several
-/// servers of a lab share one host.
+/// Describes this instance from an exec resource's environment. The server's name takes precedence over the
+/// host name, because the servers of a lab share one host.
 fn about_me() -> serde_json::Value {
     let variable = |name: &str| std::env::var(name).ok();
     serde_json::json!({
@@ -65,7 +64,7 @@ fn host() -> String {
 
 fn bind(listen: std::net::SocketAddr) -> io::Result<TcpListener> {
     let socket = Socket::new(Domain::for_address(listen), Type::STREAM, Some(Protocol::TCP))?;
-    // A restart must not wait for connections of before.
+    // A restart must not wait for old connections in TIME_WAIT.
     socket.set_reuse_address(true)?;
     socket.bind(&listen.into())?;
     socket.listen(1024)?;

@@ -9,13 +9,13 @@ use crate::app::AppError;
 /// `tasuki event …`
 #[derive(Debug, Subcommand)]
 pub enum EventVerb {
-    /// Print one line for each event
+    /// Print events as they happen, one per line
     Watch {
-        /// Only about this object (group/web) or kind of object (group)
+        /// Only events about this object (group/web) or kind of object (group)
         #[arg(default_value = "")]
         object: String,
-        /// Begin with the changes after this revision, and go on with what happens; those that are no longer kept
-        /// are a line
+        /// First replay the changes after this revision; changes that are no longer kept are reported in one
+        /// line
         #[arg(long, value_name = "REVISION")]
         from: Option<u64>,
     },

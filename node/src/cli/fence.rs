@@ -19,49 +19,48 @@ use crate::{
 /// `tasuki fence …`
 #[derive(Debug, Subcommand)]
 pub enum FenceVerb {
-    /// The fencing devices, without their secrets
+    /// List the fencing devices, without their secrets
     List,
-    /// How each server would be fenced, and how far its last fencing is
+    /// Show each server's fencing devices and the state of its last fencing
     Status {
         /// Only this server
         server: Option<String>,
     },
-    /// Ask a device whether it answers, from the server that is asked; changes nothing
+    /// Test that a device responds to the connected server; changes nothing
     Test {
         /// The device
         device: String,
     },
-    /// Have a server fenced now, whether it answers or not
+    /// Fence a server now, even if it is responding
     Now {
         /// The server
         server: String,
-        /// Yes, what runs there is cut off
+        /// Confirm that everything on that server is cut off
         #[arg(long)]
         yes: bool,
     },
-    /// Say that a server is off, when no device can: what ran there is started elsewhere
+    /// Confirm manually that a server is off, so that its groups can start elsewhere
     Confirm {
         /// The server
         server: String,
-        /// Yes, it is off: I have looked
+        /// Confirm that you have verified that it is powered off
         #[arg(long)]
         yes: bool,
     },
-    /// End a fencing by hand: the server may be granted a lease again
+    /// Unfence a server manually, so that it can get a lease again
     Lift {
         /// The server
         server: String,
     },
 }
 
-/// A change that was accepted.
 #[derive(Serialize)]
 struct Changed {
     server: String,
     revision: Revision,
 }
 
-/// What a device answered.
+/// The result of a device test.
 #[derive(Serialize)]
 struct Tested {
     device: String,
@@ -83,13 +82,15 @@ pub(super) async fn perform(context: &Context, verb: FenceVerb) -> Result<(), Ap
         FenceVerb::Test { device } => return test(context, &client, device).await,
         FenceVerb::Now { server, yes } => {
             let revision = client.fence_now(name(&server), yes).await?;
-            (revision, server, "shall be fenced; `tasuki fence status` shows how far it is")
+            (revision, server, "will be fenced; `tasuki fence status` shows the progress")
         }
         FenceVerb::Confirm { server, yes } => {
             let revision = client.fence_confirm(name(&server), yes).await?;
-            (revision, server, "counts as off: its groups are started elsewhere")
+            (revision, server, "is confirmed off: its groups will start elsewhere")
         }
-        FenceVerb::Lift { server } => (client.fence_lift(name(&server)).await?, server, "is fenced no more"),
+        FenceVerb::Lift { server } => {
+            (client.fence_lift(name(&server)).await?, server, "is no longer fenced")
+        }
     };
     let changed = Changed { server, revision };
     context.out.show(&changed, |changed| format!("{} {done} (revision {})", changed.server, changed.revision))
@@ -109,7 +110,7 @@ async fn test(context: &Context, client: &Client, device: String) -> Result<(), 
     })
 }
 
-/// Devices, a line each.
+/// Renders one row per device.
 #[must_use]
 pub fn list(devices: &[DeviceView], color: bool) -> String {
     if devices.is_empty() {
@@ -129,10 +130,10 @@ pub fn list(devices: &[DeviceView], color: bool) -> String {
             ]
         })
         .collect();
-    table(&["DEVICE", "KIND", "PROVES OFF", "FENCES", "WITH", "COMMENT"], &rows, color)
+    table(&["DEVICE", "KIND", "PROVES OFF", "FENCES", "VIA", "COMMENT"], &rows, color)
 }
 
-/// Servers, a line each, and below the tries of those that are not done with.
+/// Renders one row per server, followed by the recorded fencing attempts.
 #[must_use]
 pub fn status(servers: &[FencingView], color: bool) -> String {
     let words = |names: &[tasuki_core::ids::FenceName], between: &str| {
@@ -157,9 +158,9 @@ pub fn status(servers: &[FencingView], color: bool) -> String {
             ]
         })
         .collect();
-    let mut text = table(&["SERVER", "DEVICES", "FENCING", "BECAUSE"], &rows, color);
+    let mut text = table(&["SERVER", "DEVICES", "FENCING", "REASON"], &rows, color);
     for server in servers.iter().filter(|server| !server.tries.is_empty()) {
-        text += &format!("\ntries for {}:\n", server.server);
+        text += &format!("\nattempts for {}:\n", server.server);
         for one in &server.tries {
             let outcome = one.error.as_deref().unwrap_or("confirmed");
             text += &format!("  {}  {}: {outcome}\n", one.at, one.device);

@@ -20,7 +20,7 @@ pub enum GroupVerb {
         /// Server to start it on (default: the best one)
         #[arg(long, value_name = "SERVER")]
         on: Option<String>,
-        /// Why, in your own words, for the history
+        /// Reason to record in the history
         #[arg(long, value_name = "TEXT")]
         because: Option<String>,
         /// How long to wait for it.
@@ -31,40 +31,40 @@ pub enum GroupVerb {
     Stop {
         /// The group
         group: String,
-        /// Also when that stops others that depend on it
+        /// Proceed even if this stops dependent groups or resources
         #[arg(long)]
         force: bool,
-        /// Why, in your own words, for the history
+        /// Reason to record in the history
         #[arg(long, value_name = "TEXT")]
         because: Option<String>,
         /// How long to wait for it.
         #[command(flatten)]
         wait: Waiting,
     },
-    /// Move a group to another server
+    /// Move a group to another server (switchover)
     Move {
         /// The group
         group: String,
         /// Server to move it to (default: the next allowed one)
         #[arg(long, value_name = "SERVER")]
         to: Option<String>,
-        /// Also when that stops others that depend on it
+        /// Proceed even if this stops dependent groups or resources
         #[arg(long)]
         force: bool,
-        /// Why, in your own words, for the history
+        /// Reason to record in the history
         #[arg(long, value_name = "TEXT")]
         because: Option<String>,
         /// How long to wait for it.
         #[command(flatten)]
         wait: Waiting,
     },
-    /// Where groups run and since when, with their resources
+    /// Show where groups run and since when, with their resources
     #[command(visible_alias = "list")]
     Status {
         /// Only this group
         group: Option<String>,
     },
-    /// Set a group's failure counters to zero
+    /// Reset a group's failure counters
     Reset {
         /// The group
         group: String,
@@ -97,7 +97,7 @@ pub(super) async fn perform(context: &Context, verb: GroupVerb) -> Result<ExitCo
         }
         GroupVerb::Reset { group } => {
             let accepted = client.group_reset(GroupName::new(group.as_str())).await?;
-            accepted_as(context, accepted, &format!("failure counters of {group} are zero"))?;
+            accepted_as(context, accepted, &format!("failure counters of {group} were reset"))?;
             return Ok(ExitCode::SUCCESS);
         }
     };

@@ -1,5 +1,4 @@
-//! `tasuki guard`: the options of the guard process. What it does is the matter of
-//! `tasuki_system::guard`.
+//! `tasuki guard`: turns the command line into the options of `tasuki_system::guard`.
 
 use std::{
     ffi::OsString,
@@ -20,8 +19,8 @@ use crate::app::bootstrap::Bootstrap;
 const DEFAULT_DATA: &str = "/var/lib/tasuki";
 const DEFAULT_RUN: &str = "/run/tasuki";
 
-/// The folder for what is of one boot only. A data folder in another place has its own, so that
-/// several servers on one machine do not meet.
+/// The runtime directory. A non-default data directory gets its own, so that several servers on one machine
+/// do not collide.
 #[must_use]
 pub fn run_folder(data: &Path, given: Option<&Path>) -> PathBuf {
     match given {
@@ -37,15 +36,15 @@ pub fn run(options: &Options, arguments: &GuardArgs) -> ExitCode {
     log::without_waiting();
     let data = &options.data;
     let run = run_folder(data, arguments.run.as_deref());
-    // The node says the cluster's own times as soon as it runs.
+    // Initial values: the node sends the cluster's current timing once it runs.
     let timing = match Bootstrap::load(data) {
         Ok(Some(bootstrap)) => bootstrap.config().settings.timing.clone(),
         Ok(None) | Err(_) => Timing::from_detect(Duration::from_secs(1)),
     };
     if arguments.watchdog.is_some() && timing.watchdog.is_zero() {
-        // The other servers must know how late its reset may come (R9).
+        // The other servers must know how late the watchdog's reset can come (R9).
         eprintln!(
-            "error[TSK-1507]: --watchdog is given, but the cluster does not know the watchdog's time-out\n  \
+            "error[TSK-1507]: --watchdog is given, but no watchdog timeout is configured for the cluster\n  \
              remedy: push a configuration with `watchdog = \"2s\"` in [cluster.timing], or start without it"
         );
         return ExitCode::FAILURE;
@@ -53,7 +52,7 @@ pub fn run(options: &Options, arguments: &GuardArgs) -> ExitCode {
     let tasuki = match std::env::current_exe() {
         Ok(tasuki) => tasuki,
         Err(error) => {
-            eprintln!("tasuki guard: cannot tell which program this is: {error}");
+            eprintln!("tasuki guard: cannot determine its own executable: {error}");
             return ExitCode::FAILURE;
         }
     };

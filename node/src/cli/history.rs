@@ -24,34 +24,34 @@ use crate::app::{AppError, registry::HISTORY_SHOWN, wall_now};
 /// `tasuki history …`
 #[derive(Clone, Debug, Args)]
 pub struct HistoryArgs {
-    /// Only about this server, group, instance, resource, pool, type or monitor
+    /// Only changes to this server, group, instance, resource, pool, type or monitor
     name: Option<String>,
-    /// At most so many (default: 50; with --since, all)
+    /// Maximum number of changes (default: 50; with --since, all)
     #[arg(long, short = 'n', value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
     limit: Option<u32>,
-    /// Only what changed since: a span before now, like 12h, or a time, like "2026-11-22 23:00" (UTC)
+    /// Only changes since WHEN: a duration before now, like 12h, or a time, like "2026-11-22 23:00" (UTC)
     #[arg(long, value_name = "WHEN", value_parser = since)]
     since: Option<Since>,
 }
 
-/// The beginning of what is shown.
+/// The value of `--since`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Since {
-    /// So long before now.
+    /// A duration before now.
     Ago(Duration),
-    /// The beginning of a time as it is printed.
+    /// A prefix of a timestamp in its printed form.
     At(String),
 }
 
 impl Since {
-    /// When it begins; now, for a time that is still to come.
+    /// The time that this stands for; `now` if it lies in the future.
     pub(crate) fn begins(&self, now: WallTime) -> WallTime {
         match self {
             Self::Ago(span) => {
                 WallTime(now.0.saturating_sub(u64::try_from(span.as_millis()).unwrap_or(u64::MAX)))
             }
             Self::At(time) => {
-                // Times in order are texts in order.
+                // Binary search: printed timestamps sort chronologically.
                 let (mut before, mut from) = (0, now.0);
                 while before < from {
                     let middle = before.midpoint(from);
@@ -73,18 +73,18 @@ impl Since {
     }
 }
 
-/// A moment as it is printed.
+/// The printed form of a timestamp.
 const FORM: &str = "0000-00-00T00:00:00.000Z";
-/// As much of it as pages show.
+/// Length of the prefix that the web manager shows.
 const SHOWN: usize = "0000-00-00T00:00:00".len();
 
-/// Whether a text has digits where `form` has them, and is like it otherwise.
+/// Whether `text` matches `form`, in which `0` stands for any digit.
 fn is_like(text: &str, form: &str) -> bool {
     let fits = |(found, wanted): (char, char)| found == wanted || (wanted == '0' && found.is_ascii_digit());
     text.len() == form.len() && text.chars().zip(form.chars()).all(fits)
 }
 
-/// What the web manager shows of a time, with its distance to UTC, as a time in UTC; any other text stays as it is.
+/// Converts a time with a UTC offset, as the web manager shows it, to UTC. Other text is returned unchanged.
 fn in_utc(text: String) -> String {
     let moved = || {
         let (time, distance) =
@@ -108,7 +108,7 @@ fn in_utc(text: String) -> String {
     moved().unwrap_or(text)
 }
 
-/// A span, or as much of a time as somebody cares to write, from the day on.
+/// Parses a duration, or a timestamp prefix that includes at least the date.
 pub(crate) fn since(text: &str) -> Result<Since, String> {
     if let Ok(span) = span(text) {
         return Ok(Since::Ago(span));
@@ -120,23 +120,23 @@ pub(crate) fn since(text: &str) -> Result<Since, String> {
     {
         return Ok(Since::At(time));
     }
-    Err(format!("{text:?} is neither a span, like 12h, nor a time, like \"2026-11-22 23:00\""))
+    Err(format!("{text:?} is neither a duration, like 12h, nor a time, like \"2026-11-22 23:00\""))
 }
 
 pub(super) async fn perform(context: &Context, arguments: HistoryArgs) -> Result<(), AppError> {
     let HistoryArgs { name, limit, since } = arguments;
     let limit = limit.and_then(|limit| usize::try_from(limit).ok());
     let shown = limit.unwrap_or(if since.is_some() { HISTORY_LIMIT } else { HISTORY_SHOWN });
-    // Scripts that read the table get every change in the words in which it is kept.
+    // Scripts that read the table get every change in its stored wording.
     let people = !context.out.json && io::stdout().is_terminal();
-    // What people are not shown is not counted.
+    // Changes that are hidden on a terminal do not count towards the limit.
     let asked = if people || since.is_some() { HISTORY_LIMIT } else { shown };
     let mut changes = context.connect().await?.registry_history(String::new(), Some(asked), name).await?;
     let now = wall_now();
     if let Some(since) = &since {
         if changes.len() >= HISTORY_LIMIT && changes.first().is_some_and(|first| since.covers(first.at, now))
         {
-            context.out.say("changes before the first one here are no longer kept");
+            context.out.say("earlier changes are no longer kept");
         }
         changes.retain(|change| since.covers(change.at, now));
     }
@@ -151,7 +151,7 @@ pub(super) async fn perform(context: &Context, arguments: HistoryArgs) -> Result
     })
 }
 
-/// Changes as programs get them: beside the names in `keys`, `paths` has what `tasuki registry list` calls them.
+/// Serializes changes with an extra `paths` field, which gives `keys` as `tasuki registry list` names them.
 pub(super) struct WithPaths<'a, T>(pub &'a T);
 
 impl<T: Serialize> Serialize for WithPaths<'_, T> {
@@ -176,7 +176,7 @@ fn add_paths(value: &mut Value) {
     }
 }
 
-/// Changes, a line each, in words for people.
+/// Renders one row per change, reworded for people.
 #[must_use]
 pub fn render(changes: &[Change], color: bool) -> String {
     kept(&words::changes(changes), color)
@@ -195,7 +195,7 @@ fn kept(changes: &[Change], color: bool) -> String {
             ]
         })
         .collect();
-    table(&["REVISION", "TIME", "AUTHOR", "CHANGE", "BECAUSE"], &rows, color)
+    table(&["REVISION", "TIME", "AUTHOR", "CHANGE", "REASON"], &rows, color)
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! `tasuki keys`: new keys for a cluster that runs.
+//! `tasuki keys`: key rotation in a running cluster.
 
 use clap::Subcommand;
 use tasuki_actors::handle::Accepted;
@@ -10,17 +10,17 @@ use crate::app::{AppError, keys::KeysReport};
 /// `tasuki keys …`
 #[derive(Debug, Subcommand)]
 pub enum KeysVerb {
-    /// Which authority the cluster has, and how far it is with new keys
+    /// Show the certificate authority and the progress of a key rotation
     Show,
-    /// Make new keys: an authority, and a key for heartbeats. Every member takes them by itself
+    /// Start a key rotation: create a new CA and heartbeat key, which all members fetch automatically
     Renew {
-        /// Yes, also in place of new ones that are on their way
+        /// Confirm replacing the keys of an unfinished rotation
         #[arg(long)]
         yes: bool,
     },
-    /// Change over to the new keys; the old ones are good for nothing once all servers have
+    /// Switch to the new keys; the old ones become invalid once all servers have switched
     Finish {
-        /// Yes, whoever outside has only an old certificate is refused from then on
+        /// Confirm that clients with only an old certificate will be refused
         #[arg(long)]
         yes: bool,
     },
@@ -35,17 +35,17 @@ pub(super) async fn perform(context: &Context, verb: KeysVerb) -> Result<(), App
             accepted_as(
                 context,
                 accepted,
-                "new keys are made, and the members take them; `tasuki keys show` says when all have them",
+                "new keys were created; `tasuki keys show` reports when all members have them",
             )
         }
         KeysVerb::Finish { yes } => {
             let accepted = agreed(context, yes, async |yes| client.keys_finish(yes).await).await?;
-            accepted_as(context, accepted, "the servers change over, one by one; nothing that runs stops")
+            accepted_as(context, accepted, "the servers switch keys one by one; no service is interrupted")
         }
     }
 }
 
-/// Asks where that is needed and somebody is there.
+/// Runs `act`; if it needs confirmation, prompts on a terminal and runs it again.
 async fn agreed(
     context: &Context,
     yes: bool,
@@ -53,7 +53,7 @@ async fn agreed(
 ) -> Result<Accepted, AppError> {
     match act(yes).await {
         Err(AppError::Coded { code, message, .. })
-            if code == "TSK-1660" && context.agrees(&format!("{message}. Go on?"))? =>
+            if code == "TSK-1660" && context.agrees(&format!("{message}. Continue?"))? =>
         {
             act(true).await
         }
@@ -65,15 +65,16 @@ fn text(report: &KeysReport) -> String {
     let names = |names: Vec<String>| names.join(", ");
     let missing = || names(report.missing.iter().map(ToString::to_string).collect());
     let (state, next) = match report.stage {
-        Stage::Taken => {
-            (format!("on their way; missing on {}", missing()), "they are taken by themselves".to_owned())
-        }
+        Stage::Taken => (
+            format!("being distributed; missing on {}", missing()),
+            "wait: members fetch them automatically".to_owned(),
+        ),
         Stage::Known => (
-            "trusted by all members, and not used yet".to_owned(),
+            "trusted by all members, not yet in use".to_owned(),
             match report.outside.is_empty() {
                 true => "`tasuki keys finish`".to_owned(),
                 false => format!(
-                    "{} renew their certificates (`tasuki --identity DIR cluster certificate renew`), then `tasuki keys \\
+                    "{} must renew their certificates (`tasuki --identity DIR cluster certificate renew`), then `tasuki keys \\
                      finish`",
                     names(report.outside.clone())
                 ),
@@ -81,13 +82,13 @@ fn text(report: &KeysReport) -> String {
         ),
         Stage::Shown => (
             format!("in use; the old ones are trusted until {} uses them too", missing()),
-            "this goes on by itself".to_owned(),
+            "wait: the rotation continues automatically".to_owned(),
         ),
-        Stage::Alone => ("in use; there are no others".to_owned(), String::new()),
+        Stage::Alone => ("in use; no other keys are trusted".to_owned(), String::new()),
     };
     let since = match report.since {
         Some(since) => format!("{since}, by {}", report.by),
-        None => "the cluster was made".to_owned(),
+        None => "the cluster was created".to_owned(),
     };
     let mut lines = vec![
         format!("Authority  {}", report.authority),

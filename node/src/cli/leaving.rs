@@ -1,5 +1,5 @@
-//! Waiting until servers that were told to stop have left. The node that is asked may be among them: its
-//! end is then seen by its guard's, which is the last of it.
+//! Waits for servers to shut down. The queried node may be among them; its shutdown is then complete when its
+//! guard, the last process to go, has exited.
 
 use std::{
     collections::BTreeMap,
@@ -31,35 +31,33 @@ use crate::{
     client::NODE_GONE,
 };
 
-/// Between two looks.
+/// Polling interval.
 const BEAT: Duration = Duration::from_millis(200);
-/// What it takes at most from a node's end to its guard's, and until that is known.
+/// Upper bound from a node's exit until its guard's exit is visible.
 const GUARD_ENDS: Duration = Duration::from_secs(2);
 
-/// Who was told to stop.
+/// The target of a shutdown.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Who {
-    /// One server.
     Server(ServerName),
-    /// All of them.
     Cluster,
 }
 
-/// How far it is.
+/// The progress of a shutdown.
 #[derive(Debug, PartialEq, Eq)]
 enum Progress {
     Left,
     CalledOff,
-    /// What still stops; nothing when only the nodes have to end.
+    /// The groups that are still stopping (empty when only the nodes remain), and a progress message.
     Underway(Vec<GroupName>, String),
 }
 
-/// How it was before anybody was told.
+/// The cluster's state before the shutdown was requested.
 pub(super) struct Before {
     who: Who,
     incarnations: BTreeMap<ServerName, Incarnation>,
     here: ServerName,
-    /// The guard of the node that is asked, where that is on this machine.
+    /// The queried node's guard, if it runs on this machine.
     guard: Option<ProcessId>,
 }
 
@@ -74,7 +72,7 @@ impl Before {
         })
     }
 
-    /// Waits as the operator wishes, and says how it ended.
+    /// Waits as `waiting` specifies, and reports the outcome.
     pub(super) async fn until_left(
         &self,
         context: &Context,
@@ -115,7 +113,7 @@ impl Before {
                     match self.progress(&now) {
                         Progress::Left => break Ok(()),
                         Progress::CalledOff => {
-                            let why = "the shutdown was called off: the cluster is running";
+                            let why = "the shutdown was cancelled: the cluster is running";
                             break Err(AppError::Failed(why.to_owned()));
                         }
                         Progress::Underway(groups, what) => {
@@ -132,7 +130,7 @@ impl Before {
                     if !ends && answered.elapsed() > NODE_GONE {
                         break Err(error);
                     }
-                    "the node has ended; its guard ends what is left".to_owned()
+                    "the node has exited; waiting for its guard to clean up".to_owned()
                 }
                 Err(error) => break Err(error),
             };
@@ -150,12 +148,12 @@ impl Before {
         }
     }
 
-    /// Whether a node that does not answer has left.
+    /// Whether an unresponsive node has finished shutting down.
     fn is_over(&self, silent: Duration, stops: bool) -> bool {
         self.asks_a_leaver()
             && match self.guard {
-                // Until whoever started it knows: a service manager that does not would take the next start
-                // for one too many.
+                // Wait until the guard's parent has reaped it: until then, a service manager would treat the
+                // next start as redundant.
                 Some(guard) => match stat(guard.pid).filter(|now| now.id == guard) {
                     Some(now) => now.ended && silent > GUARD_ENDS,
                     None => true,
@@ -174,7 +172,7 @@ impl Before {
         });
         match &self.who {
             Who::Server(_) => {
-                // Its node has ended once nothing is heard of it; the one that is asked still answers.
+                // A node has exited once it is silent; the queried node still responds.
                 let gone = leaving.clone().all(|server| {
                     is_new(&server.name, server.incarnation)
                         || server.state == ServerState::Down && server.silent
@@ -200,8 +198,8 @@ impl Before {
             names.push(group.name.clone());
             words.push(format!("{}{stuck}", group.name));
         }
-        let what = if names.is_empty() { "its last word".to_owned() } else { words.join(", ") };
-        Progress::Underway(names, format!("{} is stopping, and waits for {what}", self.name()))
+        let what = if names.is_empty() { "the node to exit".to_owned() } else { words.join(", ") };
+        Progress::Underway(names, format!("{} is stopping, waiting for {what}", self.name()))
     }
 }
 
@@ -209,7 +207,7 @@ async fn status(context: &Context) -> Result<ClusterStatus, AppError> {
     context.connect().await?.cluster_status().await
 }
 
-/// The process that holds the data folder.
+/// The guard that holds the data directory's lock.
 fn guard_of(data: &Path) -> Option<ProcessId> {
     let holder = fs::read_to_string(data.join("guard.lock")).ok()?;
     ProcessId::of(holder.trim().parse().ok()?)

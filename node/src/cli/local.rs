@@ -1,5 +1,5 @@
-//! `tasuki registry local show | backup | list | restore | check | dump`: works on the files of this
-//! server, whether its node runs or not.
+//! `tasuki registry local show | backup | list | restore | check | dump`: works directly on this server's
+//! files, whether or not its node runs.
 
 use std::path::PathBuf;
 
@@ -15,28 +15,28 @@ use crate::{
 /// `tasuki registry local …`
 #[derive(Debug, Subcommand)]
 pub enum LocalVerb {
-    /// Where it is, and what it holds
+    /// Show its location and a summary of its contents
     Show,
-    /// Make a backup, and list them all
+    /// Make a backup, then list all backups
     Backup,
     /// List the backups, newest first
     List,
-    /// Put a backup in its place; the node must not run
+    /// Restore a backup; the node must be stopped
     Restore {
-        /// The backup
+        /// The backup file
         file: PathBuf,
     },
-    /// Whether it is whole
+    /// Check its integrity
     Check,
-    /// Print what it holds as JSON
+    /// Print its contents as JSON
     Dump,
-    /// Refused: there is exactly one
+    /// Not supported: a server has exactly one local registry
     #[command(hide = true)]
     Add,
-    /// Refused: there is exactly one
+    /// Not supported: a server has exactly one local registry
     #[command(hide = true)]
     Delete,
-    /// Refused: there is exactly one
+    /// Not supported: a server has exactly one local registry
     #[command(hide = true)]
     Multiplex,
 }
@@ -78,9 +78,9 @@ pub(super) fn perform(context: &Context, verb: LocalVerb) -> Result<(), AppError
             let (place, before) = restore(data, server, &file)?;
             context.out.show(&json!({ "place": place, "before": before }), |_| {
                 let aside = before.as_ref().map_or_else(String::new, |before| {
-                    format!("\nwhat was there before is in {}", before.display())
+                    format!("\nthe previous file was saved as {}", before.display())
                 });
-                format!("{} is restored from {}{aside}", place.display(), file.display())
+                format!("{} was restored from {}{aside}", place.display(), file.display())
             })
         }
         LocalVerb::Check => {

@@ -44,27 +44,27 @@ const SOONEST: Duration = Duration::from_millis(5);
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true, after_help = EXAMPLES)]
 pub struct LockArgs {
-    /// What else there is.
+    /// Other lock operations.
     #[command(subcommand)]
     verb: Option<LockVerb>,
-    /// The lock; it need not be there before
+    /// Name of the lock; it is created if necessary
     #[arg(required = true)]
     name: Option<String>,
-    /// Wait for it at most so long, like 30s or 2m (default: as long as it takes)
+    /// Maximum time to wait for the lock, like 30s or 2m (default: no limit)
     #[arg(long, value_name = "SPAN", value_parser = span)]
     wait: Option<Duration>,
-    /// Do not wait for it
+    /// Fail at once if the lock is held
     #[arg(long, conflicts_with = "wait")]
     no_wait: bool,
-    /// What to run while the lock is held, with its arguments
+    /// The command to run while the lock is held, with its arguments
     #[arg(last = true, required = true, value_name = "PROGRAM")]
     command: Vec<OsString>,
 }
 
-/// What else there is about locks.
+/// `tasuki lock …` subcommands.
 #[derive(Debug, Subcommand)]
 pub enum LockVerb {
-    /// Who holds which lock, and who waits for it
+    /// List locks with their holders and waiters
     List,
 }
 
@@ -82,13 +82,13 @@ pub(super) async fn perform(context: &Context, arguments: LockArgs) -> Result<Ex
     };
     let ended = run(&client, states, &name, &held, &command).await;
     if ended.is_ok() {
-        // The next one may have it before anybody sees that this one has ended.
+        // Release explicitly, so that the next waiter need not wait for the node to notice this exit.
         give_back(context, &client, &held.claim).await;
     }
     ended
 }
 
-/// For those who wait: which program, but none of its arguments, which may be secret.
+/// Describes the holder to waiters: the program's name without its arguments, which may be secret.
 fn says(command: &[OsString]) -> String {
     let program = command.first().and_then(|program| Path::new(program).file_name()).unwrap_or_default();
     let program: String = program.to_string_lossy().chars().filter(|c| !c.is_control()).collect();
@@ -123,9 +123,11 @@ async fn until_held(
 async fn give_back(context: &Context, client: &Client, claim: &str) {
     match client.lock_release(claim.to_owned()).await {
         Ok(_) => {}
-        // Lost, or the node has noticed by itself.
+        // The lock was lost, or the node has already released it.
         Err(error) if error.code() == CLAIM_ENDED => {}
-        Err(error) => context.out.say(&format!("the lock is free as soon as the node can say so: {error}")),
+        Err(error) => {
+            context.out.say(&format!("the lock will be released as soon as the node can record it: {error}"))
+        }
     }
 }
 
@@ -157,7 +159,7 @@ async fn run(
         |deadline: Timestamp| renew(client, &held.claim, (deadline.since(clock::now()) / 4).max(SOONEST));
     let mut renewal = pin!(next_renewal(deadline));
 
-    // On a terminal they go to the command as well, which decides.
+    // On a terminal the command gets these signals too, and decides how to react.
     let _heard_and_not_followed = [SignalKind::interrupt(), SignalKind::quit()].map(signal);
     let mut passed_on = PassedOn::new().map_err(failed)?;
     let expired = || "the node did not confirm it in time".to_owned();
@@ -180,7 +182,7 @@ async fn run(
                 match renewed {
                     Ok(later) => deadline = deadline.max(later),
                     Err(why) if why.code() == CLAIM_ENDED => break why.to_string(),
-                    // It is tried again until the deadline.
+                    // Retry until the deadline.
                     Err(_) => {}
                 }
                 renewal.set(next_renewal(deadline));
@@ -212,13 +214,12 @@ fn lost(message: String) -> AppError {
     AppError::Coded {
         code: "TSK-1854".to_owned(),
         message,
-        remedy: "`tasuki cluster status` shows which servers are up; run it again when this one is"
-            .to_owned(),
+        remedy: "`tasuki cluster status` shows which servers are up; retry when this server is up".to_owned(),
         exit: Exit::Unreachable,
     }
 }
 
-/// Signals that are meant for the command.
+/// Signals that are forwarded to the command.
 struct PassedOn {
     term: Signal,
     hup: Signal,
@@ -245,7 +246,7 @@ fn list(locks: &[Shared], color: bool) -> String {
     let row = |name: &str, program: &Program| {
         let state = match program.token {
             Some(_) => Cell::new("held", Style::Good),
-            None => Cell::new("waits", Style::Warn),
+            None => Cell::new("waiting", Style::Warn),
         };
         vec![
             name.into(),

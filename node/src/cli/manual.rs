@@ -1,4 +1,4 @@
-//! `tasuki manual`: the man pages, made from the same words as `--help`.
+//! `tasuki manual`: generates the man pages from the same text as `--help`.
 
 use std::{fs, path::Path};
 
@@ -8,10 +8,10 @@ use clap_mangen::Man;
 use super::args::CommandLine;
 use crate::app::AppError;
 
-/// Commands of an administrator.
+/// The man section for administration commands.
 const SECTION: &str = "8";
 
-/// Writes a page for each command into a folder.
+/// Writes one page per command into a directory.
 pub(super) fn perform(folder: &Path) -> Result<(), AppError> {
     let failed = |error| AppError::File(format!("{}: {error}", folder.display()));
     fs::create_dir_all(folder).map_err(failed)?;
@@ -24,7 +24,7 @@ fn write(command: clap::Command, folder: &Path) -> std::io::Result<()> {
     for verb in command.get_subcommands().filter(|verb| !verb.is_hide_set()) {
         write(verb.clone(), folder)?;
     }
-    // The words of the help end without a full stop and are for a terminal; the page takes them as they are.
+    // The help text is used unchanged, although it has no final full stops.
     let page = Man::new(command)
         .section(SECTION)
         .source(concat!("Tasuki ", env!("CARGO_PKG_VERSION")))

@@ -24,21 +24,21 @@ use crate::{
 };
 
 pub use self::tables::{bytes, detail, status, verdict};
-/// What can be done with mirrored disks.
+/// `tasuki mirror …`
 #[derive(Debug, Subcommand)]
 pub enum MirrorVerb {
-    /// Mirrored disks, with the copy of every server
+    /// Show mirrored disks and the state of each replica
     #[command(visible_alias = "list")]
     Status {
-        /// Only this one
+        /// Only this disk
         volume: Option<String>,
     },
-    /// Everything that is known of one mirrored disk
+    /// Show all details of one mirrored disk
     Detail {
         /// The disk
         volume: String,
     },
-    /// What each copy has that another one may lack: places, and files on ext4
+    /// Show the block ranges (and, on ext4, the files) that each replica has and another may lack
     #[command(visible_alias = "diff")]
     Differences {
         /// The disk
@@ -46,9 +46,9 @@ pub enum MirrorVerb {
     },
     /// Add a mirrored disk to a group
     Create {
-        /// Its name, which is that of its resource
+        /// Name of the disk, which is also the name of its resource
         volume: String,
-        /// The group; each of its servers keeps a copy
+        /// The group; each of its servers keeps a replica
         #[arg(long, value_name = "GROUP")]
         group: String,
         /// The data area: a partition or a file
@@ -57,78 +57,78 @@ pub enum MirrorVerb {
         /// The management area: a partition or a file of at least 10 MB
         #[arg(long, value_name = "PATH")]
         metadata_area: String,
-        /// Other keys of its section, like mount=/srv or initial_mkfs=false
+        /// Other configuration keys, like mount=/srv or initial_mkfs=false
         #[arg(value_name = "KEY=VALUE", value_parser = attribute)]
         keys: Vec<(String, String)>,
-        /// Whether it is only tried.
+        /// Dry-run option.
         #[command(flatten)]
         edit: Editing,
     },
-    /// Bring copies up to date: what differs, or all of it
+    /// Resync replicas: the blocks that differ, or everything
     Rebuild {
         /// The disk
         volume: String,
-        /// Only the copy of this server
+        /// Only the replica on this server
         #[arg(long, value_name = "SERVER")]
         server: Option<String>,
-        /// All of it, even where nothing is known to differ
+        /// Copy everything, even blocks that are not known to differ
         #[arg(long)]
         full: bool,
-        /// Over data that only the copy of this server has; it is saved aside there first
+        /// Resolve split brain by overwriting this server's changes; they are first saved on that server
         #[arg(long, value_name = "SERVER", conflicts_with = "server")]
         discard: Option<String>,
         /// How long to wait for it.
         #[command(flatten)]
         wait: Waiting,
     },
-    /// Compare the copies, beside what is written
+    /// Compare the replicas while the disk stays in use
     Verify {
         /// The disk
         volume: String,
-        /// Only with the copy of this server
+        /// Compare only with the replica on this server
         #[arg(long, value_name = "SERVER")]
         server: Option<String>,
-        /// Copy what differs
+        /// Copy the blocks that differ
         #[arg(long)]
         repair: bool,
         /// How long to wait for it.
         #[command(flatten)]
         wait: Waiting,
     },
-    /// End a rebuild or a check; what it did not copy stays to be copied
+    /// Stop a resync or verification; blocks that were not copied stay marked
     Stop {
         /// The disk
         volume: String,
     },
-    /// Let a rebuild rest
+    /// Pause a resync
     Pause {
         /// The disk
         volume: String,
     },
-    /// Let a rebuild go on
+    /// Resume a paused resync
     Resume {
         /// The disk
         volume: String,
     },
-    /// Make a disk as large as its data areas are now
+    /// Grow a disk to the current size of its data areas
     Resize {
         /// The disk
         volume: String,
     },
-    /// Go on from a copy that is not up to date: what was acknowledged since is lost
+    /// Force an out-of-date replica to be used; writes acknowledged since then are lost
     Force {
         /// The disk
         volume: String,
-        /// The server whose copy it is
+        /// The server with the replica to use
         #[arg(long, value_name = "SERVER")]
         server: String,
-        /// The words "may lose data"
+        /// Confirm with the words "may lose data"
         #[arg(long, value_name = "WORDS")]
         confirm: Option<String>,
     },
 }
 
-/// An order that was given.
+/// The result of a mirror request.
 #[derive(Serialize)]
 struct Ordered {
     volume: VolumeName,
@@ -136,7 +136,7 @@ struct Ordered {
     done: OrderDone,
 }
 
-/// A change of the registry.
+/// The result of `mirror force`.
 #[derive(Serialize)]
 struct Changed {
     volume: VolumeName,
@@ -174,7 +174,7 @@ pub(super) async fn perform(context: &Context, verb: MirrorVerb) -> Result<ExitC
             let before = follow::Before::look(&client, &volume).await?;
             let order = Order::Rebuild { server: server.clone(), full, discard: is_discard };
             let done = match client.mirror_order(&volume, &order).await {
-                // C21: sides that do not differ are copied all the same, if somebody says so.
+                // Identical replicas are copied anyway if the operator confirms.
                 Err(AppError::Coded { code, .. })
                     if code == "TSK-1817" && !full && context.agrees(&identical(&volume))? =>
                 {
@@ -191,9 +191,9 @@ pub(super) async fn perform(context: &Context, verb: MirrorVerb) -> Result<ExitC
             let done = client.mirror_order(&volume, &order).await?;
             return follow::verify(context, &client, &volume, done, wait).await;
         }
-        MirrorVerb::Stop { volume } => say(context, &client, volume, Order::Stop, "ends").await?,
-        MirrorVerb::Pause { volume } => say(context, &client, volume, Order::Pause, "rests").await?,
-        MirrorVerb::Resume { volume } => say(context, &client, volume, Order::Resume, "goes on").await?,
+        MirrorVerb::Stop { volume } => say(context, &client, volume, Order::Stop, "stopped").await?,
+        MirrorVerb::Pause { volume } => say(context, &client, volume, Order::Pause, "paused").await?,
+        MirrorVerb::Resume { volume } => say(context, &client, volume, Order::Resume, "resumed").await?,
         MirrorVerb::Resize { volume } => {
             let ordered = order(&client, volume, Order::Resize).await?;
             context.out.show(&ordered, |one| format!("{} has {} now", one.volume, bytes(one.done.size)))?;
@@ -204,14 +204,14 @@ pub(super) async fn perform(context: &Context, verb: MirrorVerb) -> Result<ExitC
             let changed = Changed { revision: forced.await?, volume, server };
             context.out.show(&changed, |one| {
                 let (volume, server, revision) = (&one.volume, &one.server, one.revision);
-                format!("{volume} goes on from the copy on {server}; said in the history as {CONFIRM:?} (revision {revision})")
+                format!("{volume} continues from the replica on {server}; recorded in the history as {CONFIRM:?} (revision {revision})")
             })?;
         }
     }
     Ok(ExitCode::SUCCESS)
 }
 
-/// Begins to copy what differs, or all of it, and waits for no more than that.
+/// Starts a resync, and waits only until it has begun.
 pub(super) async fn begin_rebuild(
     context: &Context,
     volume: String,
@@ -226,7 +226,7 @@ pub(super) async fn begin_rebuild(
     Ok(done)
 }
 
-/// Waits until every copy is up to date, and begins nothing.
+/// Waits until every replica is up to date, without starting a resync.
 pub(super) async fn until_good(context: &Context, volume: &str, wait: Waiting) -> Result<ExitCode, AppError> {
     let client = context.connect().await?;
     follow::until_good(context, &client, &VolumeName::new(volume), wait).await
@@ -246,11 +246,11 @@ async fn say(
     does: &str,
 ) -> Result<(), AppError> {
     let ordered = order(client, volume, what).await?;
-    context
-        .out
-        .show(&ordered, |one| format!("what is under way on {} {does} (on {})", one.volume, one.done.server))
+    context.out.show(&ordered, |one| {
+        format!("resync or verification of {} {does} (on {})", one.volume, one.done.server)
+    })
 }
 
 fn identical(volume: &VolumeName) -> String {
-    format!("the copies of {volume} do not differ. Copy everything all the same?")
+    format!("the replicas of {volume} do not differ. Copy everything anyway?")
 }

@@ -1,7 +1,7 @@
-//! The command line: `tasuki NOUN VERB`. One file a noun. Data goes to stdout, talk to stderr.
+//! The command line: `tasuki NOUN VERB`, one file per noun. Data goes to stdout, messages to stderr.
 //!
-//! It holds no knowledge of its own: it asks a node through [`Client`] and prints, or, for what needs no
-//! node, calls the same functions that the node runs.
+//! It has no cluster logic of its own: it queries a node through [`Client`] and prints the result. Offline
+//! commands call the same functions as the node.
 
 mod alert;
 pub mod args;
@@ -67,16 +67,16 @@ use crate::{
     client::{Asides, Client, Place},
 };
 
-/// What the operator's commands have in common.
+/// State that all commands share.
 struct Context {
     options: Options,
     out: Output,
-    /// What answers have said besides.
+    /// Flags that responses have set in their metadata.
     asides: Arc<Asides>,
 }
 
 impl Context {
-    /// The node that is asked.
+    /// The node to connect to.
     fn place(&self) -> Place {
         let Options { data, address, identity, .. } = self.options.clone();
         Place { data, address, identity }
@@ -86,12 +86,12 @@ impl Context {
         Ok(self.place().connect().await?.taking_old(self.asides.clone()))
     }
 
-    /// Whether somebody is there to answer.
+    /// Whether prompts are possible.
     fn can_ask(&self) -> bool {
         !self.out.json && std::io::stdin().is_terminal()
     }
 
-    /// What is answered on a terminal; nothing where nobody is there.
+    /// Prompts for a line; `None` if the session is not interactive.
     fn answer(&self, question: &str) -> Result<Option<String>, AppError> {
         if !self.can_ask() {
             return Ok(None);
@@ -103,30 +103,30 @@ impl Context {
         Ok(Some(line))
     }
 
-    /// Asks on a terminal; elsewhere nobody is there to answer, and the refusal stands.
+    /// Prompts for confirmation; `false` if the session is not interactive.
     fn agrees(&self, question: &str) -> Result<bool, AppError> {
         let line = self.answer(&format!("{question} [y/N]"))?;
         Ok(line.is_some_and(|line| ["y", "yes"].contains(&line.trim().to_lowercase().as_str())))
     }
 }
 
-/// Carries out an operator's command and says how the program ends.
+/// Runs a command and returns the exit code.
 #[must_use]
 pub fn run(options: Options, noun: Noun) -> ExitCode {
     let out = Output::new(options.json, options.color);
     let context = Context { options, out, asides: Arc::default() };
-    // One thread: a command line waits for one thing at a time.
+    // One thread is enough: a command waits for one thing at a time.
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => return context.out.fail(&AppError::Failed(format!("cannot start: {error}"))),
     };
-    let says_so = matches!(noun, Noun::Cluster(cluster::ClusterVerb::Status));
+    let says_so = matches!(noun, Noun::Status | Noun::Cluster(cluster::ClusterVerb::Status));
     let done = runtime.block_on(async {
         let done = perform(&context, noun).await;
         certificate::keep(&context).await;
         done
     });
-    // A lookup of names or a reader that hangs does not keep the program alive.
+    // A hung name lookup or reader must not keep the process alive.
     runtime.shutdown_background();
     match done {
         Ok(code) if code == ExitCode::SUCCESS && context.asides.may_be_old.load(Ordering::Relaxed) => {
@@ -143,6 +143,7 @@ pub fn run(options: Options, noun: Noun) -> ExitCode {
 async fn perform(context: &Context, noun: Noun) -> Result<ExitCode, AppError> {
     match noun {
         Noun::Cluster(verb) => return cluster::perform(context, verb).await,
+        Noun::Status => return cluster::perform(context, cluster::ClusterVerb::Status).await,
         Noun::Group(verb) => return group::perform(context, verb).await,
         Noun::Resource(verb) => return resource::perform(context, verb).await,
         Noun::Type(verb) => type_::perform(context, verb).await?,

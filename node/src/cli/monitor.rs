@@ -11,42 +11,42 @@ use crate::app::AppError;
 /// `tasuki monitor …`
 #[derive(Debug, Subcommand)]
 pub enum MonitorVerb {
-    /// What monitors find on each server, and what their recovery has used up
+    /// Show each monitor's state on each server, and its recovery counters
     #[command(visible_alias = "list")]
     Status {
         /// Only this monitor
         monitor: Option<String>,
     },
-    /// Have a monitor not look, until that is lifted; what it had found counts no more
+    /// Pause a monitor until it is resumed; its last result is discarded
     Suspend {
         /// The monitor
         monitor: String,
-        /// Only for so long, like 30m or 2h; until `tasuki monitor resume` otherwise
+        /// Resume automatically after this time, like 30m or 2h (default: until `tasuki monitor resume`)
         #[arg(long = "for", value_name = "SPAN", value_parser = span)]
         lasts: Option<Duration>,
-        /// Why, in your own words, for the history
+        /// Reason to record in the history
         #[arg(long, value_name = "TEXT")]
         because: Option<String>,
     },
-    /// Have a suspended monitor look again
+    /// Resume a suspended monitor
     Resume {
         /// The monitor
         monitor: String,
-        /// Why, in your own words, for the history
+        /// Reason to record in the history
         #[arg(long, value_name = "TEXT")]
         because: Option<String>,
     },
-    /// Have a monitor do as if it had found something wrong, to try its recovery
+    /// Simulate a failure of a monitor, to test its recovery
     Fail {
         /// The monitor
         monitor: String,
-        /// On this server (default: where its recovery mends something)
+        /// On this server (default: where its recovery target runs)
         #[arg(long, value_name = "SERVER")]
         on: Option<String>,
-        /// Why, in your own words, for the history
+        /// Reason to record in the history
         #[arg(long, value_name = "TEXT")]
         because: Option<String>,
-        /// Yes, what it watches may be restarted, moved or given up
+        /// Confirm that its target may be restarted, moved or stopped
         #[arg(long)]
         yes: bool,
     },
@@ -65,12 +65,12 @@ pub(super) async fn perform(context: &Context, verb: MonitorVerb) -> Result<(), 
         MonitorVerb::Suspend { monitor, lasts, because } => {
             let name = MonitorName::new(monitor.as_str());
             let accepted = client.monitor_suspend(name, lasts, because.unwrap_or_default()).await?;
-            accepted_as(context, accepted, &format!("{monitor} does not look"))
+            accepted_as(context, accepted, &format!("{monitor} is suspended"))
         }
         MonitorVerb::Resume { monitor, because } => {
             let name = MonitorName::new(monitor.as_str());
             let accepted = client.monitor_resume(name, because.unwrap_or_default()).await?;
-            accepted_as(context, accepted, &format!("{monitor} looks again"))
+            accepted_as(context, accepted, &format!("{monitor} is resumed"))
         }
         MonitorVerb::Fail { monitor, on, because, yes } => {
             let (name, on) = (MonitorName::new(monitor.as_str()), on.map(ServerName::new));
@@ -78,14 +78,14 @@ pub(super) async fn perform(context: &Context, verb: MonitorVerb) -> Result<(), 
                 |yes| client.monitor_fail(name.clone(), on.clone(), because.clone().unwrap_or_default(), yes);
             let accepted = match fail(yes).await {
                 Err(AppError::Coded { code, message, .. })
-                    if code == "TSK-1660" && context.agrees(&format!("{message}. Go on?"))? =>
+                    if code == "TSK-1660" && context.agrees(&format!("{message}. Continue?"))? =>
                 {
                     fail(true).await?
                 }
                 done => done?,
             };
-            let shows = format!("`tasuki monitor status {monitor}` shows what comes of it");
-            accepted_as(context, accepted, &format!("{monitor} finds something wrong; {shows}"))
+            let shows = format!("`tasuki monitor status {monitor}` shows the result");
+            accepted_as(context, accepted, &format!("{monitor} reports a simulated failure; {shows}"))
         }
     }
 }

@@ -1,4 +1,4 @@
-//! `tasuki __names`: what the completion scripts ask for when a name of the cluster's comes next.
+//! `tasuki __names`: gives the completion scripts the names of servers, groups and other cluster objects.
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
@@ -12,10 +12,10 @@ use super::{
 };
 use crate::app::AppError;
 
-/// Who presses the tabulator does not want to wait.
+/// Timeout for the query: completion must feel immediate.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// What a word names.
+/// The kind of object that an argument names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     Server,
@@ -28,24 +28,24 @@ enum Kind {
     Monitor,
     /// A group or a resource.
     Placed,
-    /// Whatever has a history.
+    /// Any object that has a history.
     Any,
 }
 
-/// What was typed, understood as far as this needs it.
+/// The parts of a partial command line that completion needs.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Typed {
-    /// What the last word names.
+    /// The kind of name that the last word takes.
     kind: Option<Kind>,
-    /// The last word, or what of it is the name.
+    /// The prefix of the name typed so far.
     begun: String,
     data: Option<String>,
     address: Option<String>,
     identity: Option<String>,
 }
 
-/// Prints the names, one a line, that the last of these words may become. Nothing is printed when there
-/// is nobody to ask: a script must not hear of errors.
+/// Prints the completions of the last word, one per line. Errors print nothing, so that they do not reach the
+/// shell.
 pub(super) async fn perform(context: &Context, words: &[String]) {
     let mut root = CommandLine::command();
     root.build();
@@ -66,7 +66,7 @@ pub(super) async fn perform(context: &Context, words: &[String]) {
     }
 }
 
-/// Names come from a cluster, and go into a shell.
+/// Names come from the cluster and go to a shell, so only harmless characters are allowed.
 fn is_plain(name: &str) -> bool {
     name.chars().all(|c| c.is_alphanumeric() || "-_.:#@".contains(c))
 }
@@ -118,7 +118,7 @@ fn of(config: &ClusterConfig, kind: Kind) -> Vec<String> {
     names
 }
 
-/// Follows the words through the commands, the last one as one that is begun.
+/// Parses a partial command line whose last word is incomplete.
 fn read(root: &Command, words: &[String]) -> Typed {
     let mut typed = Typed::default();
     let Some((last, before)) = words.split_last() else { return typed };
@@ -127,7 +127,7 @@ fn read(root: &Command, words: &[String]) -> Typed {
     let mut options = true;
     let mut awaits: Option<&Arg> = None;
     for word in before {
-        // Some shells make `--to=lala` three words.
+        // Some shells split `--to=lala` into three words.
         if word == "=" && awaits.is_some() {
             continue;
         }
@@ -173,7 +173,7 @@ fn find<'a>(command: &'a Command, option: &str) -> Option<&'a Arg> {
     })
 }
 
-/// Which node is to be asked.
+/// Records the options that select the node.
 fn keep(typed: &mut Typed, argument: &Arg, value: &str) {
     let place = match argument.get_id().as_str() {
         "data" => &mut typed.data,
@@ -184,7 +184,7 @@ fn keep(typed: &mut Typed, argument: &Arg, value: &str) {
     *place = Some(value.to_owned());
 }
 
-/// By the word that stands for the argument in the help.
+/// Derives the kind from the argument's value name in the help.
 fn kind(noun: &str, verb: &str, argument: &Arg) -> Option<Kind> {
     let named = argument.get_value_names().and_then(|names| names.first()).map(ToString::to_string);
     let word = named.unwrap_or_else(|| argument.get_id().as_str().to_uppercase());
@@ -195,7 +195,7 @@ fn kind(noun: &str, verb: &str, argument: &Arg) -> Option<Kind> {
         ("VOLUME", _) => Some(Kind::Volume),
         ("MONITOR", _) => Some(Kind::Monitor),
         ("DEVICE", "fence") => Some(Kind::Fence),
-        // It has no name yet.
+        // A new name cannot be completed.
         ("NAME", _) if verb == "add" => None,
         ("NAME", "resource") => Some(Kind::Resource),
         ("NAME", "type") => Some(Kind::Type),

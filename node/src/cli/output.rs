@@ -1,4 +1,4 @@
-//! What the command line prints: data to stdout, talk to stderr.
+//! Output of the command line: data to stdout, messages to stderr, and table layout.
 
 use std::{
     io::{self, IsTerminal as _, Write as _},
@@ -12,7 +12,7 @@ use tasuki_system::printed::harmless;
 use super::args::Color;
 use crate::app::{AppError, error::Problem};
 
-/// How to print.
+/// Output settings.
 #[derive(Clone, Copy, Debug)]
 pub struct Output {
     /// JSON instead of tables.
@@ -23,7 +23,7 @@ pub struct Output {
 }
 
 impl Output {
-    /// As the options say.
+    /// Resolves `--json` and `--color` for the current terminal.
     #[must_use]
     pub fn new(json: bool, color: Color) -> Self {
         let wanted = |terminal: bool| match color {
@@ -38,7 +38,7 @@ impl Output {
         }
     }
 
-    /// Prints a value: as JSON, or as the text that `human` makes of it.
+    /// Prints a value as JSON, or as the text that `human` renders.
     ///
     /// # Errors
     /// When stdout cannot be written.
@@ -66,7 +66,8 @@ impl Output {
         }
     }
 
-    /// Prints text for people, with a line end. Much of it comes from outside, and steers no terminal.
+    /// Prints text and a newline. Terminal control sequences are neutralised, because much of the text is
+    /// untrusted.
     ///
     /// # Errors
     /// When stdout cannot be written.
@@ -74,14 +75,14 @@ impl Output {
         exactly(&harmless(text, self.color))
     }
 
-    /// Says something to the operator, unless a program listens.
+    /// Prints a message to stderr, except with `--json`.
     pub fn say(&self, text: &str) {
         if !self.json {
             eprintln!("{}", harmless(text, self.color_errors));
         }
     }
 
-    /// Prints an error and says how the program ends.
+    /// Prints an error and returns its exit code.
     #[must_use]
     pub fn fail(&self, error: &AppError) -> ExitCode {
         if self.json {
@@ -93,7 +94,7 @@ impl Output {
     }
 }
 
-/// Prints text for programs, with a line end.
+/// Prints text unfiltered, with one final newline.
 ///
 /// # Errors
 /// When stdout cannot be written.
@@ -101,7 +102,7 @@ pub fn exactly(text: &str) -> Result<(), AppError> {
     let mut out = io::stdout().lock();
     let written = out.write_all(text.trim_end_matches('\n').as_bytes()).and_then(|()| out.write_all(b"\n"));
     match written.and_then(|()| out.flush()) {
-        // Who reads has seen enough (`| head`): no reason to complain.
+        // The reader has closed the pipe (`| head`), which is not an error.
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => std::process::exit(0),
         other => other.map_err(|error| AppError::File(format!("stdout: {error}"))),
     }
@@ -119,7 +120,7 @@ fn error_json(error: &AppError) -> serde_json::Value {
     value
 }
 
-/// Problems for a person, each followed by an empty line: the first of them, and how many more there are.
+/// Renders the first few problems, each followed by an empty line, and the number of the rest.
 #[must_use]
 pub fn problems_text(problems: &[Problem]) -> String {
     let mut text = String::new();
@@ -134,7 +135,7 @@ pub fn problems_text(problems: &[Problem]) -> String {
     text
 }
 
-/// An error for a person: each mistake of a configuration, then code, reason and remedy.
+/// Renders an error: any configuration problems, then code, message and remedy.
 #[must_use]
 pub fn error_text(error: &AppError, color: bool) -> String {
     let mut text = String::new();
@@ -146,17 +147,16 @@ pub fn error_text(error: &AppError, color: bool) -> String {
     text
 }
 
-/// What a word means for the eye.
+/// The meaning of a piece of text, shown as a colour.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Style {
-    /// Nothing in particular.
     #[default]
     Plain,
-    /// As it should be.
+    /// Healthy.
     Good,
-    /// On its way, or worth a look.
+    /// In transition, or needs attention.
     Warn,
-    /// Not as it should be.
+    /// Failed.
     Bad,
     /// Less important.
     Dim,
@@ -165,7 +165,7 @@ pub enum Style {
 }
 
 impl Style {
-    /// The text in this style.
+    /// Wraps the text in this style's escape codes, if `color` is set.
     #[must_use]
     pub fn paint(self, text: &str, color: bool) -> String {
         let code = match self {
@@ -189,7 +189,6 @@ pub struct Cell {
 }
 
 impl Cell {
-    /// A word with its meaning.
     #[must_use]
     pub fn new(text: impl ToString, style: Style) -> Self {
         Self { text: text.to_string(), style }
@@ -208,7 +207,7 @@ impl From<&str> for Cell {
     }
 }
 
-/// Lines with aligned columns under a heading. Empty columns are left out.
+/// Renders aligned columns under a heading. Empty columns are left out.
 #[must_use]
 pub fn table(heading: &[&str], rows: &[Vec<Cell>], color: bool) -> String {
     let width_of = |column: usize| {

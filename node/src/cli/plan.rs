@@ -27,50 +27,48 @@ use crate::app::{
 /// `tasuki plan`
 #[derive(Debug, Args)]
 pub struct PlanArgs {
-    /// A server loses power (repeatable)
+    /// Simulate a server losing power (repeatable)
     #[arg(long, value_name = "SERVER")]
     pub server_down: Vec<String>,
-    /// A server starts (repeatable)
+    /// Simulate a server starting (repeatable)
     #[arg(long, value_name = "SERVER")]
     pub server_up: Vec<String>,
-    /// A server is put on standby (repeatable)
+    /// Simulate putting a server on standby (repeatable)
     #[arg(long, value_name = "SERVER")]
     pub standby: Vec<String>,
-    /// A server on standby is given groups again (repeatable)
+    /// Simulate taking a server off standby (repeatable)
     #[arg(long, value_name = "SERVER")]
     pub resume: Vec<String>,
-    /// A server's cable to a network is cut (repeatable)
+    /// Simulate the failure of a server's link to a network (repeatable)
     #[arg(long, value_name = "SERVER=NETWORK")]
     pub cable_cut: Vec<CableArg>,
-    /// A group is moved; without a server to the next allowed one (repeatable)
+    /// Simulate moving a group, by default to the next allowed server (repeatable)
     #[arg(long = "move", value_name = "GROUP[=SERVER]")]
     pub moved: Vec<PlaceArg>,
-    /// A group is started; without a server on the best allowed one (repeatable)
+    /// Simulate starting a group, by default on the best allowed server (repeatable)
     #[arg(long, value_name = "GROUP[=SERVER]")]
     pub start: Vec<PlaceArg>,
-    /// A group is stopped (repeatable)
+    /// Simulate stopping a group (repeatable)
     #[arg(long, value_name = "GROUP")]
     pub stop: Vec<String>,
-    /// A configuration is pushed, before all else
+    /// Simulate pushing a configuration, before all other events
     #[arg(long, value_name = "FILE")]
     pub apply: Option<PathBuf>,
-    /// Say instead what the loss of each single server and each single path would do
+    /// Instead, show the effect of every single server failure and path failure
     #[arg(long, conflicts_with_all = ["server_down", "server_up", "standby", "resume", "cable_cut", "moved", "start", "stop", "apply"])]
     pub matrix: bool,
-    /// Begin with a state that --save wrote; needs no node
+    /// Start from a state file written by --save; needs no node
     #[arg(long, value_name = "FILE", conflicts_with = "save")]
     pub state: Option<PathBuf>,
-    /// Write the state of the cluster to a file, for --state
+    /// Save the cluster's state to a file, for --state
     #[arg(long, value_name = "FILE", conflicts_with_all = ["server_down", "server_up", "standby", "resume", "cable_cut", "moved", "start", "stop", "apply", "matrix"])]
     pub save: Option<PathBuf>,
 }
 
-/// A server's cable to a network: `kiki=public`.
+/// A server's link to a network: `kiki=public`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CableArg {
-    /// Whose.
     pub server: String,
-    /// To which network.
     pub network: String,
 }
 
@@ -87,12 +85,10 @@ impl std::str::FromStr for CableArg {
     }
 }
 
-/// A group and, perhaps, where it should be: `web` or `web=lala`.
+/// A group with an optional server: `web` or `web=lala`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlaceArg {
-    /// The group.
     pub group: String,
-    /// The server.
     pub server: Option<String>,
 }
 
@@ -111,7 +107,7 @@ impl std::str::FromStr for PlaceArg {
     }
 }
 
-/// Who asks when no node does.
+/// The author of a simulation that runs without a node.
 const NOBODY: &str = "nobody";
 
 pub(super) async fn perform(context: &Context, arguments: PlanArgs) -> Result<(), AppError> {
@@ -166,7 +162,7 @@ async fn save(context: &Context, file: &Path) -> Result<(), AppError> {
     let picture = context.connect().await?.plan_picture().await?;
     let write = || -> io::Result<()> {
         let mut open = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(file)?;
-        open.set_permissions(Permissions::from_mode(0o600))?; // also of one that was there
+        open.set_permissions(Permissions::from_mode(0o600))?; // also for an existing file
         open.write_all(picture.as_bytes())
     };
     write().map_err(|error| AppError::File(format!("{}: {error}", file.display())))?;
@@ -186,7 +182,7 @@ fn time(ms: u64) -> String {
     if ms < 10_000 { format!("{ms}ms") } else { format!("{}.{}s", ms / 1000, ms % 1000 / 100) }
 }
 
-/// The steps, then what clients would see.
+/// Renders the steps, then the downtime that clients would see.
 #[must_use]
 pub fn steps(plan: &Plan, color: bool) -> String {
     let mut text = String::new();
@@ -212,18 +208,18 @@ pub fn steps(plan: &Plan, color: bool) -> String {
                 ]
             })
             .collect();
-        text.push_str(&table(&["STEP", "AFTER", "WHAT", "BECAUSE"], &rows, color));
+        text.push_str(&table(&["STEP", "AFTER", "EVENT", "REASON"], &rows, color));
     }
     if !plan.interruptions.is_empty() {
         let rows: Vec<Vec<Cell>> = plan.interruptions.iter().map(interruption).collect();
         text.push('\n');
-        let heading = ["GROUP", "FROM", "TO", "AWAY", "STOP", "WAIT", "START", "NEVER MEASURED"];
+        let heading = ["GROUP", "FROM", "TO", "DOWNTIME", "STOP", "WAIT", "START", "NEVER MEASURED"];
         text.push_str(&table(&heading, &rows, color));
     }
     text.push('\n');
     if !plan.down.is_empty() {
         let names: Vec<&str> = plan.down.iter().map(GroupName::as_str).collect();
-        let words = format!("wanted and not running in the end: {}", names.join(", "));
+        let words = format!("should run but would stay down: {}", names.join(", "));
         text.push_str(&Style::Bad.paint(&words, color));
         text.push('\n');
     }
@@ -247,17 +243,17 @@ fn interruption(one: &Interruption) -> Vec<Cell> {
     ]
 }
 
-/// How long clients would be without it: at least so long, when not all of it was measured.
+/// The expected downtime; a lower bound if some steps were never measured.
 fn away(one: &Interruption) -> Cell {
     match (one.interrupts(), one.total_ms()) {
-        (_, None) => Cell::new("for good", Style::Bad),
+        (_, None) => Cell::new("permanent", Style::Bad),
         (false, Some(_)) => Cell::new("starts", Style::Good),
         (true, Some(ms)) if one.unknown.is_empty() => Cell::new(time(ms), Style::Warn),
         (true, Some(ms)) => Cell::new(format!("over {}", time(ms)), Style::Warn),
     }
 }
 
-/// One line for each loss.
+/// Renders one row per simulated failure.
 #[must_use]
 pub fn matrix(rows: &[MatrixRow], color: bool) -> String {
     let names = |names: Vec<&str>| if names.is_empty() { "-".to_owned() } else { names.join(" ") };
@@ -270,10 +266,10 @@ pub fn matrix(rows: &[MatrixRow], color: bool) -> String {
             vec![row.loss.as_str().into(), Cell::new(down, style), cut_off.into(), happens(row).into()]
         })
         .collect();
-    table(&["LOST", "DOWN", "CUT OFF", "WHAT HAPPENS"], &lines, color)
+    table(&["FAILURE", "DOWN", "ISOLATED", "EFFECT"], &lines, color)
 }
 
-/// What follows a loss, in a few words.
+/// Summarises the effect of a failure.
 #[must_use]
 pub fn happens(row: &MatrixRow) -> String {
     let moves = row.interruptions.iter().filter_map(|one| {
@@ -284,7 +280,7 @@ pub fn happens(row: &MatrixRow) -> String {
     let moves: Vec<String> = moves.collect();
     match (row.cut_off.is_empty(), row.kind.as_str()) {
         (true, "cable" | "network") if row.settled && row.interruptions.is_empty() => {
-            "nothing: every server is heard on another path".to_owned()
+            "none: every server is reachable on another path".to_owned()
         }
         _ if !row.settled || row.ending.starts_with("no quorum") => row.ending.clone(),
         _ if moves.is_empty() => "nothing moves".to_owned(),

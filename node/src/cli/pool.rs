@@ -18,38 +18,38 @@ use crate::app::{AppError, pools::PoolView};
 pub enum PoolVerb {
     /// Add a server pool to the configuration
     Add {
-        /// Its name
+        /// Name of the pool
         name: String,
-        /// What it asks for.
+        /// The pool's settings.
         #[command(flatten)]
         pool: PoolArgs,
-        /// Take the keys of this TOML file (those of a [[pool]] section) too
+        /// Also read keys from this TOML file (those of a [[pool]] section)
         #[arg(long, value_name = "FILE")]
         file: Option<PathBuf>,
-        /// Whether it is only tried.
+        /// Dry-run option.
         #[command(flatten)]
         edit: Editing,
     },
-    /// Change a server pool; what is not named stays as it is
+    /// Change a server pool; settings that are not given stay unchanged
     Modify {
         /// The pool
         name: String,
-        /// What changes.
+        /// The settings to change.
         #[command(flatten)]
         pool: PoolArgs,
-        /// Whether it is only tried.
+        /// Dry-run option.
         #[command(flatten)]
         edit: Editing,
     },
-    /// Take a server pool out of the configuration; its servers go where they are needed
+    /// Delete a server pool; its servers are reassigned
     Delete {
         /// The pool
         name: String,
-        /// Whether it is only tried.
+        /// Dry-run option.
         #[command(flatten)]
         edit: Editing,
     },
-    /// Which servers are in which pool
+    /// Show the servers in each pool
     #[command(visible_alias = "list")]
     Status {
         /// Only this pool
@@ -57,28 +57,28 @@ pub enum PoolVerb {
     },
 }
 
-/// What a pool asks for.
+/// The settings of a pool.
 #[derive(Clone, Debug, Args)]
 pub struct PoolArgs {
-    /// Fill it up to this many servers before others get more
+    /// Minimum size, which is filled before other pools get extra servers
     #[arg(long, value_name = "COUNT")]
     pub min: Option<u32>,
-    /// Never give it more servers than this
+    /// Maximum size
     #[arg(long, value_name = "COUNT")]
     pub max: Option<u32>,
-    /// The more important pool is filled first
+    /// Priority: pools with a higher importance are filled first
     #[arg(long, value_name = "NUMBER")]
     pub importance: Option<u32>,
-    /// Only these servers may be in it, like kiki,lala
+    /// Allow only these servers, like kiki,lala
     #[arg(long, value_name = "SERVERS", value_delimiter = ',')]
     pub servers: Vec<String>,
-    /// A note for people
+    /// Free-text comment
     #[arg(long, value_name = "TEXT")]
     pub comment: Option<String>,
 }
 
 impl PoolArgs {
-    /// As attributes with their values.
+    /// The settings that were given, as key-value pairs.
     #[must_use]
     pub fn attributes(self) -> Vec<(String, String)> {
         let number = |number: Option<u32>| number.map(|number| number.to_string());
@@ -114,7 +114,7 @@ pub(super) async fn perform(context: &Context, verb: PoolVerb) -> Result<(), App
     show_push(context, &push)
 }
 
-/// Pools, a line each. Fewer servers than its least are shown as a lack.
+/// Renders one row per pool. A count below the minimum is highlighted.
 #[must_use]
 pub fn status(pools: &[PoolView], color: bool) -> String {
     let names = |names: &[tasuki_core::ids::ServerName]| {

@@ -18,9 +18,9 @@ use crate::{
 /// `tasuki profile …`
 #[derive(Debug, Subcommand)]
 pub enum ProfileVerb {
-    /// What the node's profile says: networks, servers, ports, votes
+    /// Show the node's profile: networks, servers, ports and voting files
     Show,
-    /// Check the signature of every copy on this server; needs no node
+    /// Verify the signature of every copy on this server; needs no node
     Verify,
 }
 
@@ -93,7 +93,7 @@ struct Copy {
     error: Option<String>,
 }
 
-/// Looks at the copies on this server; needs no node.
+/// Verifies the copies on this server; needs no node.
 fn verify(context: &Context) -> Result<(), AppError> {
     let data = &context.options.data;
     let identity = Identity::load(data)?;

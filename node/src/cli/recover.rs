@@ -1,4 +1,5 @@
-//! `tasuki cluster recover`: shows what would follow, asks what nobody can prove, and does it.
+//! `tasuki cluster recover`: shows the effects of a forced recovery, has the operator confirm that the lost
+//! servers are off, and performs it.
 
 use std::{collections::BTreeSet, fs::DirBuilder, os::unix::fs::DirBuilderExt as _, path::PathBuf};
 
@@ -25,16 +26,17 @@ use crate::{
     },
 };
 
-/// How a cluster is recovered.
+/// `tasuki cluster recover`
 #[derive(Debug, Args)]
 pub struct RecoverArgs {
-    /// Only show what would follow
+    /// Only show the effects
     #[arg(long)]
     dry_run: bool,
-    /// The lost servers, all of them: they are switched off, and stay so until their data folders are erased
+    /// Confirm that these servers (all lost ones) are powered off, and stay off until their data directories
+    /// are erased
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     lost_are_off: Vec<String>,
-    /// Go on with the copy of this mirrored disk here, whatever it lacks
+    /// Use the local replica of this mirrored disk, even if it lacks writes
     #[arg(long, value_name = "DISK", value_delimiter = ',')]
     accept_loss: Vec<String>,
     /// Continue epochs and fencing tokens above this number; needed only if this or an earlier clock was wrong
@@ -44,18 +46,18 @@ pub struct RecoverArgs {
     source: Source,
 }
 
-/// A registry that is not this server's own.
+/// Options for recovering from a backup.
 #[derive(Debug, Args)]
 struct Source {
-    /// Begin with this backup of the registry, because the one here is lost too
+    /// Start from this registry backup, if the local registry is lost too
     #[arg(long, value_name = "BACKUP")]
     from: Option<PathBuf>,
-    /// Which server of the backup this is, where the data folder does not say it any more
+    /// This server's name in the backup, if the data directory no longer records it
     #[arg(long, value_name = "NAME", requires = "from")]
     server: Option<String>,
 }
 
-/// What was done, with what led to it.
+/// The result of a recovery, with its plan.
 #[derive(Serialize)]
 struct Done<'a> {
     plan: Option<&'a Plan>,
@@ -72,14 +74,14 @@ pub(super) async fn perform(context: &Context, arguments: RecoverArgs) -> Result
         made.map_err(|error| AppError::File(format!("{}: {error}", data.display())))?;
     }
     if !data.exists() {
-        return Err(AppError::File(format!("there is no data folder {}", data.display())));
+        return Err(AppError::File(format!("there is no data directory {}", data.display())));
     }
     let _nobody_starts_it = Lock::take(data)?;
     if let Some(order) = unfinished(data)? {
         if arguments.dry_run {
             return Err(RecoverError::Unfinished(data.clone()).into());
         }
-        context.out.say("An interrupted recovery goes on.");
+        context.out.say("Resuming an interrupted recovery.");
         return done(context, None, &finish(data, &order)?);
     }
     let by_word: BTreeSet<VolumeName> = arguments.accept_loss.iter().map(|name| name.trim().into()).collect();
@@ -99,8 +101,8 @@ pub(super) async fn perform(context: &Context, arguments: RecoverArgs) -> Result
         arguments.lost_are_off.iter().map(|name| name.trim().into()).collect();
     if off.is_empty() && plan.answer.is_empty() && !plan.given_up.is_empty() {
         let question = format!(
-            "Nobody can check that these servers are off: {}. If one of them runs, everything here runs twice.\n\
-             Switch them off, then type their names:",
+            "Tasuki cannot verify that these servers are off: {}. If one runs, services run twice (split brain).\n\
+             Power them off, then type their names:",
             list(&plan.given_up)
         );
         let typed = context.answer(&question)?.unwrap_or_default();
@@ -119,20 +121,18 @@ fn done(context: &Context, plan: Option<&Plan>, recovered: &Recovered) -> Result
         let missing: String = votes_missing
             .iter()
             .map(|why| {
-                format!(
-                    "\nA voting file was not made anew: {why}\n`tasuki vote replace` gives it a new place."
-                )
+                format!("\nA voting file was not recreated: {why}\nMove it with `tasuki vote replace`.")
             })
             .collect();
         let before = match kept.join("identity").exists() {
-            true => format!("What was here before is in {}; nothing may be started from it.", kept.display()),
-            false => "Operators elsewhere need new certificates: `tasuki cluster certificate`.".to_owned(),
+            true => format!("The previous data is in {}; do not start a node from it.", kept.display()),
+            false => "Remote operators need new certificates: `tasuki cluster certificate`.".to_owned(),
         };
         format!(
             "cluster {cluster} is recovered, with {server} as its only member\n\n\
              Start it:                   systemctl start tasuki\n\
              For each other server:      tasuki cluster token --server NAME\n\
-             Erase its data folder first, if it is still there: it is refused with that.\n\
+             Erase its old data directory first: a server with the old data is refused.\n\
              {before}{missing}"
         )
     })
@@ -146,29 +146,29 @@ fn text(plan: &Plan, color: bool) -> String {
     let Plan { cluster, server, by_backup, revision, last_entry, given_up, witnesses, answer, groups, disks } =
         plan;
     let (whose, after) = match by_backup {
-        true => ("the backup has".to_owned(), "was changed"),
-        false => (format!("{server} knew"), "the others changed or wrote without it"),
+        true => ("the backup's state".to_owned(), "All changes"),
+        false => (format!("the state on {server}"), "Changes and writes by the other servers"),
     };
     let mut text = format!(
-        "Cluster {cluster} goes on with {server} alone, as {whose} it at {last_entry} (revision {revision}).\n\
-         What {after} after that time is lost.\n\n"
+        "Cluster {cluster} continues with {server} alone, from {whose} at {last_entry} (revision {revision}).\n\
+         {after} after that time are lost.\n\n"
     );
     if !given_up.is_empty() {
-        text.push_str(&format!("Given up: {}\n", list(given_up)));
+        text.push_str(&format!("Lost servers: {}\n", list(given_up)));
     }
     if !witnesses.is_empty() {
-        text.push_str(&format!("Have to join anew too: {}\n", list(witnesses)));
+        text.push_str(&format!("Witnesses that must rejoin: {}\n", list(witnesses)));
     }
     for one in answer {
-        text.push_str(&format!("{}\n", Style::Bad.paint(&format!("Not lost: {one} answers"), color)));
+        text.push_str(&format!("{}\n", Style::Bad.paint(&format!("Not lost: {one} is responding"), color)));
     }
     if !groups.is_empty() {
         let rows: Vec<Vec<Cell>> = groups.iter().map(group).collect();
-        text.push_str(&format!("\n{}", table(&["GROUP", "THEN"], &rows, color)));
+        text.push_str(&format!("\n{}", table(&["GROUP", "OUTCOME"], &rows, color)));
     }
     if !disks.is_empty() {
         let rows: Vec<Vec<Cell>> = disks.iter().map(disk).collect();
-        text.push_str(&format!("\n{}", table(&["DISK", "COPY HERE", "THEN"], &rows, color)));
+        text.push_str(&format!("\n{}", table(&["DISK", "LOCAL REPLICA", "OUTCOME"], &rows, color)));
     }
     text
 }
@@ -176,12 +176,12 @@ fn text(plan: &Plan, color: bool) -> String {
 fn group(plan: &GroupPlan) -> Vec<Cell> {
     let then = match &plan.outcome {
         Outcome::Starts => Cell::new("starts here", Style::Good),
-        Outcome::StaysOffline => Cell::new("stays offline, as it was wanted", Style::Plain),
+        Outcome::StaysOffline => Cell::new("stays offline (its desired state)", Style::Plain),
         Outcome::Elsewhere { servers } => {
             Cell::new(format!("does not start: it may run on {} only", list(servers)), Style::Bad)
         }
         Outcome::WaitsForDisk { disk } => {
-            Cell::new(format!("does not start: disk {disk} has no good copy here"), Style::Bad)
+            Cell::new(format!("does not start: disk {disk} has no up-to-date replica here"), Style::Bad)
         }
     };
     vec![plan.group.as_str().into(), then]
@@ -189,14 +189,14 @@ fn group(plan: &GroupPlan) -> Vec<Cell> {
 
 fn disk(plan: &DiskPlan) -> Vec<Cell> {
     let copy = match &plan.standing {
-        Standing::Good => "good".to_owned(),
-        Standing::Outdated { good } if good.is_empty() => "nobody knows whether others are newer".to_owned(),
+        Standing::Good => "up to date".to_owned(),
+        Standing::Outdated { good } if good.is_empty() => "unknown: other replicas may be newer".to_owned(),
         Standing::Outdated { good } => {
             let good: Vec<&str> = good.iter().map(ServerName::as_str).collect();
-            format!("old: it lacks what {} wrote since", good.join(" and "))
+            format!("outdated: it lacks what {} wrote since", good.join(" and "))
         }
-        Standing::Older { own, known } => format!("old: generation {own}, and {known} was reached"),
-        Standing::Inconsistent => "half of it is old: it was being brought up to date".to_owned(),
+        Standing::Older { own, known } => format!("outdated: generation {own}, but the newest is {known}"),
+        Standing::Inconsistent => "inconsistent: a resync was interrupted".to_owned(),
         Standing::Failed => "its disk has failed".to_owned(),
         Standing::Unusable { why } => why.clone(),
         Standing::Elsewhere { copies } => {
@@ -205,14 +205,14 @@ fn disk(plan: &DiskPlan) -> Vec<Cell> {
         }
     };
     let then = match plan {
-        DiskPlan { accepted: false, goes_on: true, .. } => Cell::new("goes on from it", Style::Good),
+        DiskPlan { accepted: false, goes_on: true, .. } => Cell::new("is used", Style::Good),
         DiskPlan { standing: Standing::Elsewhere { .. }, .. } => Cell::new("is lost", Style::Bad),
         DiskPlan { accepted: true, standing: Standing::Unusable { .. }, .. } => {
-            Cell::new("is made anew: its data is lost", Style::Bad)
+            Cell::new("is recreated: its data is lost", Style::Bad)
         }
-        DiskPlan { accepted: true, .. } => Cell::new("goes on from it all the same", Style::Warn),
+        DiskPlan { accepted: true, .. } => Cell::new("is used, accepting the loss", Style::Warn),
         DiskPlan { disk, .. } => {
-            Cell::new(format!("is not used; --accept-loss {disk} goes on from it"), Style::Bad)
+            Cell::new(format!("is not used; --accept-loss {disk} uses it anyway"), Style::Bad)
         }
     };
     vec![plan.disk.as_str().into(), copy.into(), then]

@@ -1,4 +1,4 @@
-//! `tasuki registry get | list | history | watch`; what is done with backups is in a file of its own.
+//! `tasuki registry get | list | history | watch`; the backup commands are in `backup.rs`.
 
 use std::path::PathBuf;
 
@@ -21,18 +21,18 @@ pub enum RegistryVerb {
         /// Its path, like groups/web/ownership
         key: String,
     },
-    /// List keys with who changed them when
+    /// List keys with the revision and time of their last change
     List {
         /// Only keys under this path
         #[arg(default_value = "")]
         prefix: String,
     },
-    /// Print the last changes, oldest first
+    /// Show recent changes, oldest first
     History {
         /// Only changes under this path
         #[arg(default_value = "")]
         prefix: String,
-        /// At most so many
+        /// Maximum number of changes
         #[arg(long, short = 'n', default_value_t = 50, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
         limit: u32,
     },
@@ -41,39 +41,39 @@ pub enum RegistryVerb {
         /// Only changes under this path
         #[arg(default_value = "")]
         prefix: String,
-        /// Begin after this revision, rather than now
+        /// Start after this revision (default: now)
         #[arg(long, value_name = "REVISION")]
         after: Option<u64>,
     },
-    /// Write the whole registry into a file, passwords included; everything goes on meanwhile
+    /// Make an online backup of the whole registry, including passwords
     Backup {
-        /// The file; otherwise this server keeps it beside those that it makes by itself
+        /// Output file (default: stored on this server, next to the automatic backups)
         file: Option<PathBuf>,
     },
-    /// List the backups that this server has, newest first
+    /// List the backups on this server, newest first
     Backups,
-    /// Whether a backup is whole, and where it comes from
+    /// Check a backup's integrity and show its origin
     Check {
-        /// The backup
+        /// The backup file
         file: PathBuf,
     },
-    /// Print what is in a backup, without passwords
+    /// Print a backup's contents, without passwords
     Dump {
-        /// The backup
+        /// The backup file
         file: PathBuf,
     },
-    /// Want again what was wanted at the time of a backup: configuration, and groups online
+    /// Restore the desired state from a backup: the configuration, and which groups are online
     Restore {
-        /// The backup
+        /// The backup file
         file: PathBuf,
-        /// Show what would follow, but change nothing
+        /// Show the effects, but change nothing
         #[arg(long)]
         dry_run: bool,
-        /// Do not ask; needed where nobody is there to answer
+        /// Do not prompt; required in non-interactive use
         #[arg(long, conflicts_with = "dry_run")]
         yes: bool,
     },
-    /// The local registry: what this server alone keeps of its stack
+    /// Manage the local registry: this server's record of its own components
     #[command(subcommand)]
     Local(LocalVerb),
 }
@@ -125,7 +125,7 @@ async fn watch(context: &Context, prefix: String, after: Option<Revision>) -> Re
     loop {
         let watched = changes.next().await?;
         if watched.gap {
-            context.out.say("changes before this one are no longer kept");
+            context.out.say("earlier changes are no longer kept");
         }
         let color = context.out.color;
         context.out.line(&WithPaths(&watched.change), |WithPaths(change)| {

@@ -1,4 +1,4 @@
-//! Tables and sentences for people, from the very values that `--json` prints.
+//! Renders tables and text from the same values that `--json` prints.
 
 pub mod clocks;
 pub mod resources;
@@ -22,20 +22,21 @@ use crate::app::{
     status::{ClusterStatus, GroupStatus, MemberKind, ModeName, PathStatus, ServerState, ServerStatus},
 };
 
-/// What a server shows that has lost the others.
-pub(super) const OLD: &str = "No quorum confirms this: it is what this server had applied, and may be old.";
+/// The warning on output from a server without quorum.
+pub(super) const OLD: &str =
+    "No quorum: this is the last state that this server applied, and it may be stale.";
 
-/// The cluster at a glance. `now` is the reader's wall clock.
+/// Renders the cluster overview. `now` is the client's wall clock.
 #[must_use]
 pub fn cluster(status: &ClusterStatus, now: WallTime, color: bool) -> String {
     let (mode, style) = match status.mode {
         ModeName::Running => ("running", Style::Good),
-        ModeName::Suspended => ("suspended: groups run on, unwatched", Style::Warn),
+        ModeName::Suspended => ("suspended: groups keep running, unmanaged", Style::Warn),
         ModeName::Stopping => ("shutting down", Style::Warn),
     };
     let leader = match &status.leader {
         Some(leader) => format!("led by {leader} (term {})", status.term),
-        None => Style::Bad.paint("nobody leads", color),
+        None => Style::Bad.paint("no leader", color),
     };
     let mut text = format!(
         "Cluster {}: {}, {leader}, revision {}, as {} sees it\n",
@@ -66,7 +67,7 @@ pub fn cluster(status: &ClusterStatus, now: WallTime, color: bool) -> String {
     text
 }
 
-/// Servers, a column for each network. `here` is who answers.
+/// Renders one row per server, with a column per network. `here` is the responding server.
 #[must_use]
 pub fn servers(servers: &[ServerStatus], here: &tasuki_core::ids::ServerName, color: bool) -> String {
     let mut networks: Vec<&str> =
@@ -137,7 +138,7 @@ pub(crate) fn note(server: &ServerStatus) -> String {
     health.into_iter().chain(standby).collect::<Vec<_>>().join("; ")
 }
 
-/// It lives, but no network to it works: it holds no lease from here (R21).
+/// A note for a server that is alive but unreachable on every network, so it gets no lease from here (R21).
 fn heard_aside(server: &ServerStatus) -> Option<String> {
     let heard =
         server.paths.iter().filter(|path| matches!(path.state, PathState::Normal | PathState::Caution));
@@ -150,7 +151,7 @@ fn heard_aside(server: &ServerStatus) -> Option<String> {
 #[allow(clippy::cast_precision_loss, reason = "microseconds of a round trip, shown with two digits")]
 fn path_cell(path: &PathStatus) -> Cell {
     let mut text = match path.state {
-        // It is the path that nothing comes on, not an error of anybody's.
+        // "Error" would suggest a fault of the server; the path is only silent.
         PathState::Error => "silent".to_owned(),
         state => state.to_string(),
     };
@@ -160,7 +161,7 @@ fn path_cell(path: &PathStatus) -> Cell {
     if path.loss_percent > 0 && path.state != PathState::Error {
         text.push_str(&format!(" {}% lost", path.loss_percent));
     }
-    // How long it has been well is not worth the room.
+    // The duration is shown only for unhealthy paths, to save width.
     if matches!(path.state, PathState::Caution | PathState::Error) {
         text.push_str(&format!(" for {}", span(path.state_for_ms / 1000)));
     }
@@ -173,7 +174,7 @@ fn path_cell(path: &PathStatus) -> Cell {
     Cell::new(text, style)
 }
 
-/// Groups, a line each.
+/// Renders one row per group.
 #[must_use]
 pub fn groups(groups: &[GroupStatus], now: WallTime, color: bool) -> String {
     let rows: Vec<Vec<Cell>> = groups
@@ -194,10 +195,10 @@ pub fn groups(groups: &[GroupStatus], now: WallTime, color: bool) -> String {
             ]
         })
         .collect();
-    table(&["GROUP", "STATE", "SERVER", "SINCE", "WANTED", "NEXT", "BECAUSE"], &rows, color)
+    table(&["GROUP", "STATE", "SERVER", "SINCE", "DESIRED", "NEXT", "REASON"], &rows, color)
 }
 
-/// Why it is where it is. While it is on its way out, what is kept is what is.
+/// The reason for a group's placement. While the group is being released, the stored text is shown as it is.
 pub(crate) fn group_because(group: &GroupStatus) -> String {
     let reason = group.reason.as_deref().unwrap_or_default();
     if group.releasing {
@@ -207,7 +208,7 @@ pub(crate) fn group_because(group: &GroupStatus) -> String {
     }
 }
 
-/// With how often something of it has failed lately: what runs again may have crashed all night.
+/// Appends the failure count of the last 24 hours: a group that runs now may have crashed all night.
 fn with_failures(because: String, group: &GroupStatus, now: WallTime) -> String {
     const DAY: u64 = 24 * 60 * 60 * 1000;
     let lately = group.failed_at.iter().filter(|at| now.0.saturating_sub(at.0) < DAY).count();
@@ -218,7 +219,7 @@ fn with_failures(because: String, group: &GroupStatus, now: WallTime) -> String 
     if because.is_empty() { failed } else { format!("{because}; {failed}") }
 }
 
-/// One group with its resources.
+/// Renders one group with its resources.
 #[must_use]
 pub fn group(group: &GroupStatus, now: WallTime, color: bool) -> String {
     let mut text = groups(std::slice::from_ref(group), now, color);
@@ -244,8 +245,7 @@ pub fn group(group: &GroupStatus, now: WallTime, color: bool) -> String {
     text
 }
 
-/// Monitors: a line each for all servers together, and below it one for each server with something
-/// to say.
+/// Renders a summary row per monitor, followed by a row for each server that differs or has details.
 #[must_use]
 pub fn monitors(monitors: &[MonitorStatus], color: bool) -> String {
     let counter = |count: u32| if count == 0 { String::new() } else { count.to_string() };
@@ -278,7 +278,7 @@ pub fn monitors(monitors: &[MonitorStatus], color: bool) -> String {
             ]);
         }
     }
-    let heading = ["MONITOR", "TYPE", "STATE", "WATCHES", "MENDS", "RESTARTS", "FAILOVERS", "DETAIL"];
+    let heading = ["MONITOR", "TYPE", "STATE", "TARGET", "RECOVERS", "RESTARTS", "FAILOVERS", "DETAIL"];
     table(&heading, &rows, color)
 }
 
@@ -316,7 +316,7 @@ fn resource_cell(state: ResourceState) -> Cell {
     }
 }
 
-/// A time, and how long ago that was.
+/// Formats a time, and how long ago it was.
 #[must_use]
 pub fn since(at: WallTime, now: WallTime) -> String {
     let text = at.to_string();
@@ -334,17 +334,17 @@ fn span(seconds: u64) -> String {
     }
 }
 
-/// Why a group is where it is.
+/// Renders the output of `tasuki explain`.
 #[must_use]
 pub fn explanation(explanation: &Explanation, now: WallTime, color: bool) -> String {
     let mut text = groups(std::slice::from_ref(&explanation.group), now, color);
     let heading = |words: &str| format!("\n{}\n", Style::Bold.paint(words, color));
-    text.push_str(&heading("Because"));
+    text.push_str(&heading("Reasons"));
     for sentence in &explanation.because {
         text.push_str(&format!("  {}\n", words::explained(sentence)));
     }
     if !explanation.not_there.is_empty() {
-        text.push_str(&heading("Not on"));
+        text.push_str(&heading("Other servers"));
     }
     for not in &explanation.not_there {
         let (word, style) =
@@ -363,7 +363,7 @@ pub fn explanation(explanation: &Explanation, now: WallTime, color: bool) -> Str
     let lately: Vec<Change> =
         explanation.history.iter().filter(|change| !words::is_passing(change)).cloned().collect();
     if !lately.is_empty() {
-        text.push_str(&heading("Lately"));
+        text.push_str(&heading("Recent changes"));
     }
     for line in changes(&lately, color) {
         text.push_str(&format!("  {line}\n"));
@@ -371,7 +371,7 @@ pub fn explanation(explanation: &Explanation, now: WallTime, color: bool) -> Str
     text
 }
 
-/// Changes, one line each.
+/// Renders one line per change.
 #[must_use]
 pub fn changes(all: &[Change], color: bool) -> Vec<String> {
     let line = |change: &Change| {

@@ -27,7 +27,7 @@ pub(super) async fn perform(
         } else {
             let (rounds, server) =
                 context.connect().await?.decision_list(usize::try_from(limit).ok()).await?;
-            context.out.say(&format!("decided by {server} while it led"));
+            context.out.say(&format!("decided by {server} while it was the leader"));
             rounds
         };
         return context.out.show(&rounds, |rounds| list(rounds, context.out.color));
@@ -40,11 +40,11 @@ pub(super) async fn perform(
     replay.verdict()
 }
 
-/// Rounds, a line each.
+/// Renders one row per decision round.
 #[must_use]
 pub fn list(rounds: &[Round], color: bool) -> String {
     if rounds.is_empty() {
-        return "this server has decided nothing that is kept".to_owned();
+        return "this server has no recorded decisions".to_owned();
     }
     let rows: Vec<Vec<Cell>> = rounds
         .iter()
@@ -64,28 +64,28 @@ pub fn list(rounds: &[Round], color: bool) -> String {
             ]
         })
         .collect();
-    table(&["ID", "TIME", "ABOUT", "DECISION", "BECAUSE", "NOTE"], &rows, color)
+    table(&["ID", "TIME", "ABOUT", "DECISION", "REASON", "NOTE"], &rows, color)
 }
 
-/// A round, and whether it comes out the same.
+/// Renders a round, and whether its replay gives the same result.
 #[must_use]
 pub fn one(replay: &Replay, color: bool) -> String {
     let Replay { round, again, same, revision, fit, since_start_ms } = replay;
     let fit: Vec<&str> = fit.iter().map(ServerName::as_str).collect();
     let mut text = format!(
-        "Round {} at {}, decided on revision {revision}; fit: {}; the leader had decided for {since_start_ms} ms\n\n",
+        "Round {} at {}, decided on revision {revision}; eligible: {}; the leader had been active for {since_start_ms} ms\n\n",
         round.id,
         round.at,
         fit.join(" ")
     );
     if *same {
         text.push_str(&decisions(&round.decisions, color));
-        text.push_str(&Style::Good.paint("\ndecided again: the same, with the same reasons", color));
+        text.push_str(&Style::Good.paint("\nreplayed: the same decisions, with the same reasons", color));
         return text;
     }
-    text.push_str("As it was decided then:\n\n");
+    text.push_str("Recorded:\n\n");
     text.push_str(&decisions(&round.decisions, color));
-    text.push_str("\nAs it comes out now:\n\n");
+    text.push_str("\nReplayed:\n\n");
     text.push_str(&decisions(again, color));
     text.push_str(&Style::Bad.paint("\nDIFFERENT: the same input gives other decisions now", color));
     text

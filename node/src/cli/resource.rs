@@ -34,9 +34,9 @@ use crate::{
     client::{Client, Goal},
 };
 
-/// How often what is printed is asked for again.
+/// Polling interval of `log --follow`.
 const FOLLOW_EVERY: Duration = Duration::from_secs(1);
-/// So many milliseconds are asked for twice.
+/// Overlap between polls in milliseconds, to allow for clock skew.
 const CLOCKS_APART: u64 = 2000;
 
 /// `tasuki resource …`
@@ -44,41 +44,41 @@ const CLOCKS_APART: u64 = 2000;
 pub enum ResourceVerb {
     /// Add a resource to the configuration
     Add {
-        /// Its name
+        /// Name of the resource
         name: String,
-        /// Its type; `tasuki type list` shows them
+        /// Resource type; `tasuki type list` shows them
         #[arg(long = "type", value_name = "TYPE", required_unless_present = "file")]
         type_name: Option<String>,
         /// Its attributes.
         #[command(flatten)]
         attributes: Attributes,
-        /// Take the keys of this TOML file (those of a [[resource]] section) too
+        /// Also read keys from this TOML file (those of a [[resource]] section)
         #[arg(long, value_name = "FILE")]
         file: Option<PathBuf>,
-        /// Whether it is only tried.
+        /// Dry-run option.
         #[command(flatten)]
         edit: Editing,
     },
-    /// Change attributes of a resource; those not named stay as they are
+    /// Change attributes of a resource; the others stay unchanged
     Modify {
         /// The resource
         name: String,
-        /// What changes.
+        /// The attributes to change.
         #[command(flatten)]
         attributes: SomeAttributes,
-        /// Whether it is only tried.
+        /// Dry-run option.
         #[command(flatten)]
         edit: Editing,
     },
-    /// Take a resource out of the configuration, which also stops it
+    /// Stop a resource and delete it from the configuration
     Delete {
         /// The resource
         name: String,
-        /// Whether it is only tried.
+        /// Dry-run option.
         #[command(flatten)]
         edit: Editing,
     },
-    /// Start every instance that does not run
+    /// Start all stopped instances of a resource
     Start {
         /// The resource
         name: String,
@@ -89,14 +89,14 @@ pub enum ResourceVerb {
         #[command(flatten)]
         wait: Waiting,
     },
-    /// Stop every instance that runs
+    /// Stop all running instances of a resource
     Stop {
         /// The resource
         name: String,
         /// Only the instance on this server
         #[arg(long, value_name = "SERVER")]
         on: Option<String>,
-        /// Also when that stops others that depend on it
+        /// Proceed even if this stops dependent groups or resources
         #[arg(long)]
         force: bool,
         /// How long to wait for it.
@@ -107,65 +107,65 @@ pub enum ResourceVerb {
     Relocate {
         /// The resource
         name: String,
-        /// The instance on this server; needed when several run
+        /// Move the instance on this server; required if several are running
         #[arg(long, value_name = "SERVER")]
         from: Option<String>,
         /// Server to move it to (default: the next allowed one)
         #[arg(long, value_name = "SERVER")]
         to: Option<String>,
-        /// Also when that stops others that depend on it
+        /// Proceed even if this stops dependent groups or resources
         #[arg(long)]
         force: bool,
         /// How long to wait for it.
         #[command(flatten)]
         wait: Waiting,
     },
-    /// Let a resource be started again
+    /// Allow a disabled resource to start again
     Enable {
         /// The resource
         name: String,
     },
-    /// Let nothing start a resource; what runs goes on
+    /// Prevent a resource from starting; running instances keep running
     Disable {
         /// The resource
         name: String,
     },
-    /// What a resource's programs printed, from every server, newest last
+    /// Show the output of a resource's programs from all servers, oldest first
     Log {
         /// The resource
         name: String,
-        /// Only what ran on this server
+        /// Only output from this server
         #[arg(long, value_name = "SERVER")]
         server: Option<String>,
-        /// At most so many lines (default: 100; with --since, all)
+        /// Maximum number of lines (default: 100; with --since, all)
         #[arg(long, short = 'n', value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
         lines: Option<u32>,
-        /// Only what was printed since: a span before now, like 12h, or a time, like "2026-11-22 23:00" (UTC)
+        /// Only output since WHEN: a duration before now, like 12h, or a time, like "2026-11-22 23:00" (UTC)
         #[arg(long, value_name = "WHEN", value_parser = since)]
         since: Option<Since>,
-        /// Go on with what is printed from now on
+        /// Keep printing new output
         #[arg(long, short)]
         follow: bool,
     },
-    /// Where resources run, those in groups too
+    /// Show where resources run, including those in groups
     #[command(visible_alias = "list")]
     Status {
         /// Only this resource
         name: Option<String>,
-        /// In which form; `list` for one resource and `table` for all when not given
+        /// Output format (default: `list` for one resource, `table` for all)
         #[arg(long, value_enum, value_name = "FORM")]
         format: Option<Form>,
     },
 }
 
-/// The forms of a resource's status.
+/// Output formats of `resource status`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Form {
-    /// A line for each instance, local resources first
+    /// One line per instance, local resources first
     Table,
     /// NAME, TYPE, TARGET and STATE of each resource
     List,
-    /// Everything that is known of each instance
+    /// All details of each instance
     Full,
 }
 
@@ -223,7 +223,7 @@ pub(super) async fn perform(context: &Context, verb: ResourceVerb) -> Result<Exi
     Ok(ExitCode::SUCCESS)
 }
 
-/// The text of a file with more keys; none without a file.
+/// Reads the file of `--file`; empty without one.
 pub(super) fn text_of(file: Option<&Path>) -> Result<String, AppError> {
     let Some(file) = file else { return Ok(String::new()) };
     std::fs::read_to_string(file).map_err(|error| AppError::File(format!("{}: {error}", file.display())))
@@ -285,7 +285,7 @@ async fn log(context: &Context, client: &Client, mut asked: Asked, follow: bool)
     }
     if !follow {
         if printed.lines.is_empty() {
-            context.out.say(&format!("{} has printed nothing that is kept", asked.name));
+            context.out.say(&format!("{} has no recorded output", asked.name));
         }
         return match context.out.json || !printed.lines.is_empty() {
             true => context.out.show(&printed, |printed| {
@@ -302,7 +302,8 @@ async fn log(context: &Context, client: &Client, mut asked: Asked, follow: bool)
             context.out.line(line, |line| shown(context, line))?;
         }
         if let Some(last) = lines.last() {
-            // What is printed in the same moment, or on a server whose clock is a little behind, comes too.
+            // Overlap the polls, to catch lines with the same timestamp or from a server whose clock is
+            // slightly behind.
             asked.since = WallTime(last.at.0.saturating_sub(CLOCKS_APART));
             seen = lines;
         }
@@ -312,7 +313,7 @@ async fn log(context: &Context, client: &Client, mut asked: Asked, follow: bool)
     }
 }
 
-/// A line for people, without the colours of others.
+/// Renders a log line, with the program's own escape sequences neutralised.
 fn shown(context: &Context, line: &PrintedLine) -> String {
     let text = harmless(line.text.trim_end_matches('\r'), false);
     let place = format!("{}  {}", line.at, line.server);

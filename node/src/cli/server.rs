@@ -21,63 +21,63 @@ use crate::{
 /// `tasuki server …`
 #[derive(Debug, Subcommand)]
 pub enum ServerVerb {
-    /// Every server with its state and its paths
+    /// List servers with their state and heartbeat paths
     #[command(visible_alias = "status")]
     List,
-    /// Hand a server's groups over and stop its node
+    /// Move a server's groups away and stop its node
     Shutdown {
         /// The server
         server: String,
-        /// What happens to the machine then
+        /// What to do with the machine afterwards
         #[command(flatten)]
         after: After,
         /// How long to wait
         #[command(flatten)]
         wait: Waiting,
     },
-    /// Hand a server's groups over and give it none, until that is lifted; it keeps its vote
+    /// Drain a server: move its groups away and place none on it until it is resumed; it keeps its vote
     Standby {
         /// The server
         server: String,
-        /// Only for so long, like 30m or 2h; until `tasuki server resume` otherwise
+        /// Resume automatically after this time, like 30m or 2h (default: until `tasuki server resume`)
         #[arg(long = "for", value_name = "SPAN", value_parser = span)]
         lasts: Option<Duration>,
         /// Also stop groups that can run nowhere else, and those that others depend on
         #[arg(long)]
         force: bool,
-        /// Why, in your own words, for the history
+        /// Reason to record in the history
         #[arg(long, value_name = "TEXT")]
         because: Option<String>,
         /// How long to wait
         #[command(flatten)]
         wait: Waiting,
     },
-    /// Give groups to a server on standby again
+    /// Take a server off standby
     Resume {
         /// The server
         server: String,
-        /// Why, in your own words, for the history
+        /// Reason to record in the history
         #[arg(long, value_name = "TEXT")]
         because: Option<String>,
     },
-    /// Add a server to the configuration, and print how it joins
+    /// Add a server to the configuration, and print its join command
     Add(NewServerArgs),
-    /// Take a server out of the cluster and of its configuration for good
+    /// Permanently remove a server from the cluster and the configuration
     Remove {
         /// The server
         server: String,
-        /// If it is up, have it hand its groups over and stop first
+        /// If it is up, move its groups away and stop it first
         #[arg(long)]
         stop: bool,
-        /// Yes, it does not come back by itself
+        /// Confirm the permanent removal
         #[arg(long)]
         yes: bool,
     },
-    /// Let a new machine take the place of a server that is down, and print how it joins
+    /// Replace a server that is down with a new machine, and print its join command
     Replace {
         /// The server
         server: String,
-        /// How long its token is good for, like 30m or 1h; seven days at most
+        /// Validity period of the join token, like 30m or 1h; at most seven days
         #[arg(long, value_name = "SPAN", value_parser = span, default_value = "1h")]
         expires: Duration,
     },
@@ -86,21 +86,21 @@ pub enum ServerVerb {
 /// `tasuki server add`
 #[derive(Debug, Args)]
 pub struct NewServerArgs {
-    /// Its name: the machine's host name, without its domain
+    /// Name of the server: the machine's host name, without its domain
     pub name: String,
     /// Its address on a network (repeatable)
     #[arg(long, required = true, value_name = "NETWORK=ADDRESS")]
     pub at: Vec<AddressArg>,
-    /// What it may be lost together with, such as a rack or a site
+    /// Its failure domain, such as a rack or a site
     #[arg(long, value_name = "NAME")]
     pub domain: Option<String>,
-    /// A few words about it
+    /// Free-text comment
     #[arg(long, value_name = "TEXT")]
     pub comment: Option<String>,
-    /// How long its token is good for, like 30m or 1h; seven days at most
+    /// Validity period of the join token, like 30m or 1h; at most seven days
     #[arg(long, value_name = "SPAN", value_parser = span, default_value = "1h")]
     pub expires: Duration,
-    /// Whether it is only tried.
+    /// Dry-run option.
     #[command(flatten)]
     pub edit: Editing,
 }
@@ -108,9 +108,7 @@ pub struct NewServerArgs {
 /// An address on a network: `public=10.1.0.85`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AddressArg {
-    /// The network.
     pub network: String,
-    /// The address there.
     pub address: IpAddr,
 }
 
@@ -125,7 +123,7 @@ impl std::str::FromStr for AddressArg {
     }
 }
 
-/// Between two looks at a server that is stopping.
+/// Polling interval while a server stops.
 const LOOK_AGAIN: Duration = Duration::from_millis(200);
 
 pub(super) async fn perform(context: &Context, verb: ServerVerb) -> Result<ExitCode, AppError> {
@@ -148,7 +146,7 @@ pub(super) async fn perform(context: &Context, verb: ServerVerb) -> Result<ExitC
         ServerVerb::Resume { server, because } => {
             let name = ServerName::new(server.as_str());
             let accepted = client.server_resume(name, because.unwrap_or_default()).await?;
-            accepted_as(context, accepted, &format!("{server} takes groups again"))?;
+            accepted_as(context, accepted, &format!("{server} is no longer on standby"))?;
         }
         ServerVerb::Add(new) => add(context, &client, new).await?,
         ServerVerb::Remove { server, stop, yes } => remove(context, &client, server, stop, yes).await?,
@@ -168,12 +166,12 @@ async fn add(context: &Context, client: &Client, new: NewServerArgs) -> Result<(
         return config::show_push(context, &push);
     }
     let revision = push.revision.map_or_else(String::new, |revision| format!(" (revision {revision})"));
-    context.out.say(&format!("{name} is in the configuration{revision}\n"));
+    context.out.say(&format!("{name} was added to the configuration{revision}\n"));
     let token = client.cluster_token(Some(ServerName::new(name.as_str())), Some(expires)).await?;
     show_token(context, &token, Some(&name))
 }
 
-/// Asks, waits while the server stops, and asks again.
+/// Repeats the removal request until the server has stopped and is removed.
 async fn remove(
     context: &Context,
     client: &Client,
@@ -186,7 +184,7 @@ async fn remove(
         match client.server_remove(ServerName::new(server.as_str()), stop, acknowledged).await? {
             Removal::Stopping(_) => {
                 if !told {
-                    context.out.say(&format!("{server} hands its groups over and then stops\n"));
+                    context.out.say(&format!("{server} is moving its groups away and will then stop\n"));
                     told = true;
                 }
                 tokio::time::sleep(LOOK_AGAIN).await;
@@ -195,10 +193,10 @@ async fn remove(
                 let value = json!({ "server": server, "revision": push.revision });
                 return context.out.show(&value, |_| {
                     format!(
-                        "{}\n{server} is no member any more, and what it says is refused.\n\n\
-                         Its disk still has keys of the cluster. Erase them there:  rm -r /var/lib/tasuki\n\
-                         (a witness:  tasuki witness leave CLUSTER --yes). Until then, whoever has that disk can make\n\
-                         certificates of people; `tasuki cluster certificate revoke --unlisted` refuses those.",
+                        "{}\n{server} is no longer a member, and its messages are refused.\n\n\
+                         Its disk still holds the cluster's keys. Erase them there:  rm -r /var/lib/tasuki\n\
+                         (a witness:  tasuki witness leave CLUSTER --yes). Until then, anyone with that disk can issue\n\
+                         client certificates; `tasuki cluster certificate revoke --unlisted` refuses those.",
                         config::pushed(&push, context.out.color)
                     )
                 });

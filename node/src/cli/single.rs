@@ -1,5 +1,5 @@
-//! `tasuki single init | open`: one server that keeps its services running without others. It is a cluster of one, on
-//! the loopback network.
+//! `tasuki single init | open`: a standalone server, implemented as a one-member cluster on the loopback
+//! network.
 
 use std::{collections::BTreeMap, net::IpAddr, path::PathBuf};
 
@@ -16,20 +16,21 @@ use crate::app::AppError;
 /// `tasuki single …`
 #[derive(Debug, Subcommand)]
 pub enum SingleVerb {
-    /// Keep what a file names running on this machine, without a cluster (offline)
+    /// Set up this machine to supervise the services in a file, without a cluster (offline)
     Init {
-        /// Groups, resources and monitors, as in the configuration of a cluster; [[group]] sections are enough
+        /// Groups, resources and monitors, as in a cluster configuration; [[group]] sections are enough
         file: PathBuf,
-        /// What this server is called (default: the machine's host name, without its domain)
+        /// Name of this server (default: the machine's host name, without its domain)
         #[arg(long, value_name = "NAME")]
         server: Option<String>,
     },
-    /// Let others reach this server, which makes it the first of a cluster; nothing stops
+    /// Open this server to the network as the first member of a cluster; no service stops
     Open {
-        /// A network with this server's address, like public=10.1.0.85/24 (repeatable); clients use the one called public
+        /// A network with this server's address, like public=10.1.0.85/24 (repeatable); clients use the one
+        /// named public
         #[arg(long, required = true, value_name = "NETWORK=ADDRESS/PREFIX")]
         at: Vec<PlaceArg>,
-        /// Have it checked, but change nothing
+        /// Validate, but change nothing
         #[arg(long)]
         dry_run: bool,
     },
@@ -89,10 +90,10 @@ pub(super) async fn perform(context: &Context, verb: SingleVerb) -> Result<(), A
             let servers = loaded.config.servers.len();
             if servers != 1 {
                 let text =
-                    format!("{} has {servers} servers: `tasuki cluster init` is for these", file.display());
+                    format!("{} has {servers} servers: use `tasuki cluster init` instead", file.display());
                 return Err(AppError::Invalid(text));
             }
-            // Its certificate names them, for when others may come.
+            // Put the addresses into the certificate now, for a later `single open`.
             cluster::found(context, &loaded, &file, ServerName::new(server), own_addresses())
         }
         SingleVerb::Open { at, dry_run } => open(context, &at, dry_run).await,
@@ -100,12 +101,12 @@ pub(super) async fn perform(context: &Context, verb: SingleVerb) -> Result<(), A
 }
 
 fn host_name() -> Result<String, AppError> {
-    let name =
-        nix::unistd::gethostname().map_err(|error| AppError::Failed(format!("the host name: {error}")))?;
+    let name = nix::unistd::gethostname()
+        .map_err(|error| AppError::Failed(format!("cannot read the host name: {error}")))?;
     Ok(name.to_string_lossy().split('.').next().unwrap_or_default().to_owned())
 }
 
-/// The addresses that this machine has now, for others.
+/// This machine's current non-loopback addresses.
 fn own_addresses() -> Vec<IpAddr> {
     let all = nix::ifaddrs::getifaddrs().into_iter().flatten().filter_map(|one| one.address);
     let addresses = all.filter_map(|address| {

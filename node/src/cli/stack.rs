@@ -12,7 +12,7 @@ use crate::app::{AppError, stack::PartStatus};
 /// `tasuki stack …`
 #[derive(Debug, Subcommand)]
 pub enum StackVerb {
-    /// The parts that Tasuki is made of on a server, in the order in which they start
+    /// Show Tasuki's components on a server, in start order
     Status,
 }
 
@@ -22,7 +22,7 @@ pub(super) async fn perform(context: &Context, verb: StackVerb) -> Result<(), Ap
     context.out.show(&json!({ "server": server, "parts": parts }), |_| render(&parts, context.out.color))
 }
 
-/// The parts, a line each.
+/// Renders one row per component.
 #[must_use]
 pub fn render(parts: &[PartStatus], color: bool) -> String {
     let row = |part: &PartStatus| -> Vec<Cell> {
@@ -41,5 +41,5 @@ pub fn render(parts: &[PartStatus], color: bool) -> String {
         ]
     };
     let rows: Vec<Vec<Cell>> = parts.iter().map(row).collect();
-    table(&["PART", "STATE", "SINCE", "START", "RESTARTS", "WHAT IT DOES"], &rows, color)
+    table(&["COMPONENT", "STATE", "SINCE", "START", "RESTARTS", "DESCRIPTION"], &rows, color)
 }

@@ -1,4 +1,4 @@
-//! `crm_attribute` and its like, for agents that call them (see [`crate::stand_in`]).
+//! Runs the shims for `crm_attribute` and similar commands that OCF agents call (see [`crate::stand_in`]).
 
 use std::{env, path::Path, process::ExitCode};
 
@@ -19,7 +19,7 @@ use crate::{
     stand_in::{self, ALONE, Ask, Caller, Instance, Place, Server},
 };
 
-/// What agents take for "there is none".
+/// The exit code that agents read as "no such object".
 const NONE: u8 = 105;
 
 pub(super) async fn perform(
@@ -30,7 +30,7 @@ pub(super) async fn perform(
     let told = |name: &str| env::var(name).unwrap_or_default();
     let host = nix::unistd::gethostname().ok().and_then(|name| name.into_string().ok()).unwrap_or_default();
     let by = Caller {
-        // An instance may have its number behind a colon.
+        // A clone instance has its number after a colon.
         resource: told("OCF_RESOURCE_INSTANCE").split(':').next().unwrap_or_default().to_owned(),
         server: Some(told("OCF_RESKEY_CRM_meta_on_node"))
             .filter(|name| !name.is_empty())
@@ -70,7 +70,7 @@ pub(super) async fn perform(
     Ok(ExitCode::SUCCESS)
 }
 
-/// This server's name, for an agent that is asked before anything is its own.
+/// This server's name from its identity, for an agent that is called without a resource's environment.
 fn own_name() -> Option<String> {
     let identity = Identity::load(Path::new(&env::var_os("TASUKI_DATA")?)).ok()?;
     Some(identity.server().to_string())
@@ -98,7 +98,7 @@ fn servers(status: &ClusterStatus) -> Vec<Server> {
     of.collect()
 }
 
-/// What agents run, with its role: an instance has the promoted one where a group with that is.
+/// The running OCF instances. An instance is promoted if a group that promotes it is online on its server.
 async fn instances(client: &Client, status: &ClusterStatus) -> Result<Vec<Instance>, AppError> {
     let up = |group: &&GroupStatus| group.server.is_some();
     let mut promoted = Vec::new();

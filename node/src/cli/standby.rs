@@ -1,4 +1,4 @@
-//! `tasuki server standby`: says what will stay before anything moves, and waits until the rest has left.
+//! `tasuki server standby`: reports which groups cannot move, then waits until the others have left.
 
 use std::{
     collections::BTreeSet,
@@ -20,19 +20,19 @@ use crate::app::{
     status::{ClusterStatus, GroupStatus},
 };
 
-/// Between two looks.
+/// Polling interval.
 const BEAT: Duration = Duration::from_millis(200);
 
-/// A server that is to be empty.
+/// A server that is being drained.
 pub(super) struct Emptied {
     server: ServerName,
     force: bool,
-    /// What would not leave it by itself.
+    /// The groups that cannot move away.
     stays: BTreeSet<GroupName>,
 }
 
 impl Emptied {
-    /// Asks what would follow.
+    /// Simulates the standby to find the groups that would stay.
     pub(super) async fn foresee(
         context: &Context,
         server: ServerName,
@@ -42,7 +42,7 @@ impl Emptied {
         Ok(Self { server, force, stays })
     }
 
-    /// Puts the server on standby, and waits as the operator wishes.
+    /// Puts the server on standby, and waits as `waiting` specifies.
     pub(super) async fn on_standby(
         &self,
         context: &Context,
@@ -53,10 +53,10 @@ impl Emptied {
         let Self { server, force, stays } = self;
         for group in stays {
             context.out.say(&if *force {
-                format!("{group} stops: neither it nor what it must be with can run elsewhere now")
+                format!("{group} stops: it, or a group that must run with it, can run nowhere else now")
             } else {
                 format!(
-                    "{group} stays on {server}: it, or what it must be with, can run nowhere else now (`tasuki \
+                    "{group} stays on {server}: it, or a group that must run with it, can run nowhere else now (`tasuki \
                      explain {group}` says more, --force stops it)"
                 )
             });
@@ -84,7 +84,7 @@ impl Emptied {
         Ok(ExitCode::SUCCESS)
     }
 
-    /// Until nothing is left that should leave; what stays.
+    /// Waits until every movable group has left; returns those that stay.
     async fn follow(&self, context: &Context) -> Result<BTreeSet<GroupName>, AppError> {
         let mut line = ProgressLine::new(context.out.json);
         let began = Instant::now();
@@ -94,19 +94,23 @@ impl Emptied {
                 Err(error) => break Err(error),
             };
             if !now.servers.iter().any(|one| one.name == self.server && one.standby) {
-                break Err(AppError::Failed(format!("{} takes groups again: that was lifted", self.server)));
+                break Err(AppError::Failed(format!("the standby of {} was cancelled", self.server)));
             }
             let here: BTreeSet<GroupName> = on(&now, &self.server).map(|group| group.name.clone()).collect();
             let leaving: Vec<&str> =
                 on(&now, &self.server).filter(|group| group.releasing).map(|g| g.name.as_str()).collect();
-            // Who can leave may have changed since it was foreseen.
+            // The set of movable groups may have changed since the simulation.
             if here.is_empty()
                 || leaving.is_empty() && !self.force && here.is_subset(&staying(context, &self.server).await?)
             {
                 break Ok(here);
             }
             let what = if leaving.is_empty() { "the next group".to_owned() } else { leaving.join(", ") };
-            line.say(&format!("{} waits for {what} to leave ({} s)", self.server, began.elapsed().as_secs()));
+            line.say(&format!(
+                "{} is waiting for {what} to leave ({} s)",
+                self.server,
+                began.elapsed().as_secs()
+            ));
             tokio::time::sleep(BEAT).await;
         };
         line.end();
@@ -118,7 +122,7 @@ fn on<'a>(now: &'a ClusterStatus, server: &'a ServerName) -> impl Iterator<Item 
     now.groups.iter().filter(move |group| group.server.as_ref() == Some(server))
 }
 
-/// The groups on a server that would be there still, were it put on standby now.
+/// The groups that would stay on a server if it were put on standby now.
 async fn staying(context: &Context, server: &ServerName) -> Result<BTreeSet<GroupName>, AppError> {
     let client = context.connect().await?;
     let now = client.cluster_status().await?;

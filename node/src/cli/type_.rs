@@ -18,7 +18,7 @@ use crate::app::{AppError, types::TypeView};
 pub enum TypeVerb {
     /// Add a resource type to the configuration
     Add {
-        /// Its name
+        /// Name of the type
         name: String,
         /// The type that it inherits from
         #[arg(long, value_name = "TYPE", required_unless_present = "file")]
@@ -27,25 +27,25 @@ pub enum TypeVerb {
         /// boolean or duration
         #[arg(long = "attribute", value_name = "ATTRIBUTE", value_parser = new_attribute)]
         attributes: Vec<NewAttribute>,
-        /// Take the keys of this TOML file (those of a [[type]] section) too
+        /// Also read keys from this TOML file (those of a [[type]] section)
         #[arg(long, value_name = "FILE")]
         file: Option<PathBuf>,
-        /// Whether it is only tried.
+        /// Dry-run option.
         #[command(flatten)]
         edit: Editing,
     },
-    /// Every type with the one that it inherits from
+    /// List all types with their base types
     List,
-    /// One type with all its attributes, inherited ones too
+    /// Show a type with all its attributes, including inherited ones
     Show {
         /// The type
         name: String,
     },
-    /// Take a type out of the configuration
+    /// Delete a type from the configuration
     Delete {
         /// The type
         name: String,
-        /// Whether it is only tried.
+        /// Dry-run option.
         #[command(flatten)]
         edit: Editing,
     },
@@ -55,8 +55,7 @@ pub enum TypeVerb {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewAttribute(pub crate::app::edits::NewAttribute);
 
-/// `NAME:KIND[=DEFAULT][,required][,MIN..MAX]`. What stands behind a comma and is neither of the
-/// two belongs to the default.
+/// Parses `NAME:KIND[=DEFAULT][,required][,MIN..MAX]`. Any other text after a comma is part of the default.
 fn new_attribute(text: &str) -> Result<NewAttribute, String> {
     let expected = || {
         format!("{text:?} is not NAME:KIND[=DEFAULT][,required][,MIN..MAX], like port:integer=80,1..65535")
@@ -111,7 +110,7 @@ pub(super) async fn perform(context: &Context, verb: TypeVerb) -> Result<(), App
     show_push(context, &push)
 }
 
-/// Each type with its base, in the form that scripts know.
+/// Renders each type with its base, in the format of Oracle's `crsctl status type`.
 #[must_use]
 pub fn list(types: &[TypeView]) -> String {
     types.iter().map(pair).collect::<Vec<_>>().join("\n\n")
@@ -121,7 +120,7 @@ fn pair(of: &TypeView) -> String {
     format!("TYPE_NAME={}\nBASE_TYPE={}", of.name, of.base.as_ref().map_or("", |base| base.as_str()))
 }
 
-/// One type with its attributes.
+/// Renders one type with its attributes.
 #[must_use]
 pub fn one(shown: &TypeView, color: bool) -> String {
     let mut text = pair(shown);

@@ -1,4 +1,4 @@
-//! What is typed and not shown.
+//! Reads a password without echo.
 
 use std::io::{self, BufRead as _, IsTerminal as _, Read as _};
 
@@ -7,17 +7,17 @@ use nix::sys::termios::{LocalFlags, SetArg, Termios, tcgetattr, tcsetattr};
 use super::output::Output;
 use crate::app::AppError;
 
-/// More nobody types.
+/// Maximum length of a piped password, in bytes.
 const LONGEST: u64 = 4096;
 
-/// A terminal that shows nothing of what is typed, until this goes.
+/// Disables terminal echo until it is dropped.
 struct Quiet(Termios);
 
 impl Quiet {
     fn begin() -> io::Result<Self> {
         let before = tcgetattr(io::stdin())?;
         let mut quiet = before.clone();
-        // Each key comes as it is pressed, Ctrl+C too: whoever gives up gets the terminal back as it was.
+        // Read keys raw, including Ctrl+C, so that the terminal is restored after a cancellation.
         quiet.local_flags.remove(LocalFlags::ECHO | LocalFlags::ICANON | LocalFlags::ISIG);
         tcsetattr(io::stdin(), SetArg::TCSAFLUSH, &quiet)?;
         Ok(Self(before))
@@ -31,10 +31,10 @@ impl Drop for Quiet {
     }
 }
 
-/// A secret: typed twice on a terminal; the first line of standard input otherwise.
+/// Reads a secret: twice on a terminal, otherwise from the first line of standard input.
 ///
 /// # Errors
-/// When it is not the same twice, or cannot be read.
+/// When the two entries differ, or the input cannot be read.
 pub(super) fn twice(out: &Output, what: &str) -> Result<String, AppError> {
     let unreadable = |error: io::Error| AppError::Failed(format!("the password cannot be read: {error}"));
     if !io::stdin().is_terminal() {
@@ -46,16 +46,16 @@ pub(super) fn twice(out: &Output, what: &str) -> Result<String, AppError> {
         out.say(question);
         let _quiet = Quiet::begin().map_err(unreadable)?;
         let keys = io::stdin().lock().bytes().map_while(Result::ok);
-        line_of(keys).ok_or_else(|| AppError::Invalid("given up: nothing has changed".to_owned()))
+        line_of(keys).ok_or_else(|| AppError::Invalid("cancelled: nothing has changed".to_owned()))
     };
-    let first = ask(&format!("{what} (it is not shown):"))?;
-    if ask("The same again:")? != first {
-        return Err(AppError::Invalid("these were two different passwords: nothing has changed".to_owned()));
+    let first = ask(&format!("{what} (input is hidden):"))?;
+    if ask("Repeat the password:")? != first {
+        return Err(AppError::Invalid("the passwords do not match: nothing has changed".to_owned()));
     }
     Ok(first)
 }
 
-/// The line that these keys make; nothing where somebody gives up.
+/// Applies line editing to raw keys; `None` if the user cancels.
 fn line_of(keys: impl Iterator<Item = u8>) -> Option<String> {
     let mut line = Vec::new();
     for key in keys {
@@ -65,7 +65,7 @@ fn line_of(keys: impl Iterator<Item = u8>) -> Option<String> {
             0x03 | 0x04 | 0x1c => return None,
             0x15 => line.clear(),
             0x08 | 0x7f => {
-                // The whole of a letter.
+                // Erase a whole UTF-8 character.
                 while line.pop().is_some_and(|byte| byte & 0xc0 == 0x80) {}
             }
             key => line.push(key),

@@ -10,7 +10,7 @@ pub(super) async fn diff(context: &Context, from: u64, to: Option<u64>) -> Resul
     context.out.show(&serde_json::json!({ "diff": text }), |_| painted(&text, context.out.color))
 }
 
-/// A unified diff with its lines in colours.
+/// Colours a unified diff.
 fn painted(diff: &str, color: bool) -> String {
     if diff.is_empty() {
         return "no difference".to_owned();
@@ -35,8 +35,8 @@ pub(super) async fn rollback(context: &Context, revision: u64, yes: bool) -> Res
         context.out.show(&planned, |planned| shown(planned, context.out.color))?;
         return Err(AppError::Coded {
             code: "TSK-1727".to_owned(),
-            message: format!("nothing was changed: going back to revision {revision} was not confirmed"),
-            remedy: "say --yes if this is what you want".to_owned(),
+            message: format!("nothing was changed: the rollback to revision {revision} was not confirmed"),
+            remedy: "use --yes to confirm".to_owned(),
             exit: Exit::Usage,
         });
     }

@@ -11,48 +11,48 @@ use super::{
     output::{Cell, Style, table},
 };
 use crate::app::{AppError, votes::VoteView};
-/// What can be done with voting files.
+/// `tasuki vote …`
 #[derive(Debug, Subcommand)]
 pub enum VoteVerb {
-    /// The voting files, as the server that is asked finds them
+    /// List the voting files as the connected server sees them
     #[command(visible_alias = "status")]
     List,
-    /// The voting files, as every server finds them, with their blocks
+    /// Check the voting files from every server, and show their heartbeat blocks
     Check,
-    /// Make files voting files, and add them to the configuration
+    /// Initialise voting files and add them to the configuration
     Add {
         /// Devices or files, at the same path on every server
         #[arg(required = true)]
         files: Vec<PathBuf>,
-        /// Overwrite what stands there, even another cluster's voting file
+        /// Overwrite existing data, even another cluster's voting file
         #[arg(long)]
         force: bool,
-        /// Whether it is only tried.
+        /// Dry-run option.
         #[command(flatten)]
         edit: Editing,
     },
-    /// Take voting files out of the configuration
+    /// Remove voting files from the configuration
     Remove {
         /// Voting files
         #[arg(required = true)]
         files: Vec<PathBuf>,
-        /// Also when two servers have no tie-break afterwards
+        /// Proceed even if this leaves two servers without a tie-break
         #[arg(long)]
         yes: bool,
-        /// Whether it is only tried.
+        /// Dry-run option.
         #[command(flatten)]
         edit: Editing,
     },
-    /// Put a voting file in the place of another
+    /// Replace a voting file with another
     Replace {
-        /// The one that goes
+        /// The voting file to remove
         old: PathBuf,
-        /// The one that comes
+        /// The new voting file
         new: PathBuf,
-        /// Overwrite what stands there, even another cluster's voting file
+        /// Overwrite existing data, even another cluster's voting file
         #[arg(long)]
         force: bool,
-        /// Whether it is only tried.
+        /// Dry-run option.
         #[command(flatten)]
         edit: Editing,
     },
@@ -78,7 +78,7 @@ pub(super) async fn perform(context: &Context, verb: VoteVerb) -> Result<(), App
     show_push(context, &push)
 }
 
-/// What is not from the root means a place below the folder that the command is said in.
+/// Resolves a relative path against the current directory.
 fn from_root(path: &Path) -> PathBuf {
     std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
 }
@@ -111,7 +111,7 @@ fn last(file: &VoteView) -> String {
     file.last_millis.map_or_else(|| "never".to_owned(), |millis| format!("{millis} ms ago"))
 }
 
-/// Voting files, a line each, as one server finds them.
+/// Renders one row per voting file, as one server sees it.
 #[must_use]
 pub fn list(files: &[VoteView], color: bool) -> String {
     let rows: Vec<Vec<Cell>> = files
@@ -128,11 +128,11 @@ pub fn list(files: &[VoteView], color: bool) -> String {
             ]
         })
         .collect();
-    let heading = ["#", "STATE", "FILE ID", "PATH", "LATENCY", "READ AND WRITTEN", "PROBLEM"];
+    let heading = ["#", "STATE", "FILE ID", "PATH", "LATENCY", "LAST I/O", "PROBLEM"];
     table(&heading, &rows, color)
 }
 
-/// Voting files, a line for each and each server.
+/// Renders one row per voting file and server.
 #[must_use]
 pub fn check(files: &[VoteView], color: bool) -> String {
     let blocks = |file: &VoteView| {
@@ -156,7 +156,6 @@ pub fn check(files: &[VoteView], color: bool) -> String {
             ]
         })
         .collect();
-    let heading =
-        ["SERVER", "#", "STATE", "FILE ID", "PATH", "LATENCY", "READ AND WRITTEN", "BLOCKS", "PROBLEM"];
+    let heading = ["SERVER", "#", "STATE", "FILE ID", "PATH", "LATENCY", "LAST I/O", "BLOCKS", "PROBLEM"];
     table(&heading, &rows, color)
 }

@@ -1,4 +1,4 @@
-//! Waiting for what was asked for, as the operator wishes. Ctrl-C ends the waiting, never the work.
+//! Waits for an operation to complete. Ctrl-C stops the waiting, never the operation.
 
 use std::{
     io::{IsTerminal as _, Write as _},
@@ -16,10 +16,10 @@ use crate::{
     client::Goal,
 };
 
-/// Interrupted by the operator.
+/// The exit code after Ctrl-C.
 const INTERRUPTED: u8 = 130;
 
-/// Waits until the group has reached its goal, cannot any more, or the operator has enough.
+/// Waits until the group reaches its goal or fails to, the limit passes, or Ctrl-C is pressed.
 pub(super) async fn until(
     context: &Context,
     group: GroupName,
@@ -35,13 +35,12 @@ pub(super) async fn until(
     Ok(ExitCode::SUCCESS)
 }
 
-/// How the program ends that was interrupted while it waited.
+/// The exit code of an interrupted wait.
 pub(super) fn interrupted() -> ExitCode {
     ExitCode::from(INTERRUPTED)
 }
 
-/// Waits until each group has reached its goal, one cannot any more, or the operator has enough:
-/// then `None`, and the hint says how to look later.
+/// Like [`until`] for several groups. After Ctrl-C it prints `hint` and returns `None`.
 pub(super) async fn each(
     context: &Context,
     goals: &[(GroupName, Goal)],
@@ -59,11 +58,11 @@ pub(super) async fn each(
         Ok(reached)
     };
     let names: Vec<&str> = goals.iter().map(|(group, _)| group.as_str()).collect();
-    let late = format!("group {} is not there yet", names.join(", "));
+    let late = format!("group {} has not reached the requested state", names.join(", "));
     patiently(context, limit, &late, hint, waiting).await
 }
 
-/// Waits at most so long, and only while the operator wants to: `None` after Ctrl-C.
+/// Awaits `waiting` for at most `limit`; `None` after Ctrl-C.
 pub(super) async fn patiently<T>(
     context: &Context,
     limit: Option<Duration>,
@@ -83,13 +82,13 @@ pub(super) async fn patiently<T>(
         biased;
         done = limited => done.map(Some),
         _ = tokio::signal::ctrl_c() => {
-            context.out.say(&format!("not waiting any longer; it goes on by itself: {hint}"));
+            context.out.say(&format!("stopped waiting; the operation continues: {hint}"));
             Ok(None)
         }
     }
 }
 
-/// Says on a terminal for how long something has been going on, once that is worth a word.
+/// Awaits `work`, and shows the elapsed time on a terminal from two seconds on.
 pub(super) async fn counting<T>(context: &Context, what: &str, work: impl Future<Output = T>) -> T {
     let mut line = ProgressLine::new(context.out.json);
     let mut work = std::pin::pin!(work);
@@ -105,7 +104,7 @@ pub(super) async fn counting<T>(context: &Context, what: &str, work: impl Future
     work.await
 }
 
-/// One line on a terminal that is written over; nothing elsewhere.
+/// A status line that is overwritten in place; it is shown only on a terminal.
 pub(super) struct ProgressLine {
     shown: bool,
     last: String,

@@ -1,5 +1,5 @@
-//! `tasuki watch-database`: watches a database in the foreground, and ends when that does not answer any more. As a
-//! program of its own (`wait = false`) with a `pid` monitor it has the database recovered.
+//! `tasuki watch-database`: probes a database in the foreground, and exits when it stops responding. Run as a
+//! background program (`wait = false`) under a `pid` monitor, its exit triggers the database's recovery.
 
 use std::{
     io::{self, Read as _, Write as _},
@@ -28,7 +28,7 @@ use super::{
 };
 use crate::app::{AppError, error::Exit, wall_now};
 
-/// Watches, or ends a watch.
+/// Runs a watcher, or stops one.
 #[must_use]
 pub fn run(options: &Options, arguments: WatchDatabaseArgs) -> ExitCode {
     let out = Output::new(options.json, options.color);
@@ -42,7 +42,7 @@ pub fn run(options: &Options, arguments: WatchDatabaseArgs) -> ExitCode {
     }
 }
 
-/// One thing to ask, again and again: what does not keep a session can be asked in any.
+/// The database to probe. Each query uses a new session.
 #[derive(Clone, Debug, PartialEq)]
 struct Database {
     kind: &'static str,
@@ -50,11 +50,11 @@ struct Database {
 }
 
 impl Database {
-    /// Reads `KIND://ADDRESS[:PORT][/DATABASE]`, or `KIND:///PATH/OF/A/SOCKET`.
+    /// Parses `KIND://ADDRESS[:PORT][/DATABASE]` or `KIND:///PATH/OF/A/SOCKET`.
     fn parse(connect: &str) -> Result<Self, String> {
         let expected = "expected postgresql://ADDRESS[:PORT][/DATABASE], the same with mysql://, or \
                         postgresql:///PATH/OF/ITS/SOCKET";
-        let wrong = || format!("{connect:?} names no database; {expected}");
+        let wrong = || format!("{connect:?} is not a database address; {expected}");
         let (scheme, rest) = connect.split_once("://").ok_or_else(wrong)?;
         let kind = match scheme {
             "postgresql" | "postgres" => "postgresql",
@@ -85,12 +85,12 @@ impl Database {
         Ok(Self { kind, values })
     }
 
-    /// What writes and reads the watch's line in its table, `beat` this time.
+    /// The queries that write `beat` to the watcher's row and read it back.
     fn queries(&self, table: &str, id: &str, beat: u64) -> Vec<String> {
         let made = format!("CREATE TABLE IF NOT EXISTS {table} (id VARCHAR(64) PRIMARY KEY, beat BIGINT)");
         let read = format!("SELECT beat FROM {table} WHERE id = '{id}'");
         match self.kind {
-            // All at once, and in one transaction.
+            // One request, and so one transaction.
             "postgresql" => vec![format!(
                 "{made}; DELETE FROM {table} WHERE id = '{id}'; INSERT INTO {table} VALUES ('{id}', {beat}); {read}"
             )],
@@ -108,20 +108,20 @@ impl Database {
     }
 }
 
-/// A name that can stand in a query as it is.
+/// Checks that a name is safe to put into a query unquoted.
 fn plain(what: &str, name: &str, also: &[char]) -> Result<(), AppError> {
     let fits = |c: char| c.is_ascii_alphanumeric() || c == '_' || also.contains(&c);
     if !name.is_empty() && name.len() <= 64 && name.chars().all(fits) {
         return Ok(());
     }
     let also: String = also.iter().map(|c| format!(" `{c}`")).collect();
-    Err(AppError::Invalid(format!("{name:?} is no {what}: at most 64 letters, digits, `_`{also}")))
+    Err(AppError::Invalid(format!("{name:?} is not a valid {what}: at most 64 letters, digits, `_`{also}")))
 }
 
 fn watch(out: &Output, arguments: WatchDatabaseArgs) -> Result<(), AppError> {
     let WatchDatabaseArgs { id, connect, user, password, table, interval, retries, reply, .. } = arguments;
-    plain("name of a watch", &id, &['-', '.'])?;
-    plain("name of a table", &table, &['.'])?;
+    plain("watcher name", &id, &['-', '.'])?;
+    plain("table name", &table, &['.'])?;
     let connect = connect.unwrap_or_default();
     let database = Database::parse(&connect).map_err(AppError::Invalid)?;
     let user = user.unwrap_or_else(|| match database.kind {
@@ -166,7 +166,7 @@ fn watch(out: &Output, arguments: WatchDatabaseArgs) -> Result<(), AppError> {
         };
         tokio::select! {
             error = looking => Err(error),
-            // It hears of our end by that of its connection.
+            // Keep the connection open: `--stop` detects the exit when it closes.
             who = told_to_end.knock() => { std::mem::forget(who); Ok(()) }
         }
     };
@@ -178,14 +178,15 @@ fn watch(out: &Output, arguments: WatchDatabaseArgs) -> Result<(), AppError> {
 fn gone(id: &str, error: &LookError) -> AppError {
     AppError::Coded {
         code: "TSK-1795".to_owned(),
-        message: format!("{id}: the database does not answer any more: {error}"),
-        remedy: "look at the database and its log; this watch has ended, for a `pid` monitor to notice"
+        message: format!("{id}: the database is not responding: {error}"),
+        remedy: "check the database and its log; the watcher has exited so that a `pid` monitor notices"
             .to_owned(),
         exit: Exit::Failed,
     }
 }
 
-/// Where a watch hears that it is to end. There is one for each name, and none outlives its watch.
+/// The abstract socket on which a watcher receives `--stop`. There is one per name, and it disappears with
+/// the process.
 struct Door(UnixListener);
 
 fn address(id: &str) -> io::Result<SocketAddr> {
@@ -201,15 +202,15 @@ impl Door {
         opened.map(Self).map_err(|error| match error.kind() {
             io::ErrorKind::AddrInUse => AppError::Coded {
                 code: "TSK-1796".to_owned(),
-                message: format!("a watch called {id} runs already"),
-                remedy: format!("take another name, or end it with `tasuki watch-database {id} --stop`"),
+                message: format!("a watcher named {id} is already running"),
+                remedy: format!("use another name, or stop it with `tasuki watch-database {id} --stop`"),
                 exit: Exit::Refused,
             },
             _ => AppError::Failed(format!("cannot listen for `--stop`: {error}")),
         })
     }
 
-    /// Waits for somebody who may end this: the same user, or root.
+    /// Waits for a connection from the same user or root.
     async fn knock(&self) -> UnixStream {
         loop {
             if let Ok((who, _)) = self.0.accept().await
@@ -221,27 +222,27 @@ impl Door {
     }
 }
 
-/// Ends a watch. One that has ended is what was asked for: a stop script must not fail for that.
+/// Stops a watcher. It is no error if none is running, so that stop scripts are idempotent.
 fn stop(out: &Output, id: &str, wait: u32) -> Result<(), AppError> {
-    plain("name of a watch", id, &['-', '.'])?;
+    plain("watcher name", id, &['-', '.'])?;
     let mut door = match address(id).and_then(|address| StdStream::connect_addr(&address)) {
         Ok(door) => door,
         Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
-            out.say(&format!("no watch called {id} runs"));
+            out.say(&format!("no watcher named {id} is running"));
             return Ok(());
         }
-        Err(error) => return Err(AppError::Failed(format!("{id} cannot be told to end: {error}"))),
+        Err(error) => return Err(AppError::Failed(format!("cannot stop {id}: {error}"))),
     };
     let asked = door.write_all(b"end\n");
     if wait == 0 {
-        return asked.map_err(|error| AppError::Failed(format!("{id} cannot be told to end: {error}")));
+        return asked.map_err(|error| AppError::Failed(format!("cannot stop {id}: {error}")));
     }
     let limit = door.set_read_timeout(Some(Duration::from_secs(wait.into())));
     match limit.and_then(|()| door.read(&mut [0])) {
         Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-            Err(AppError::TookTooLong(format!("{id} has not ended within {wait} s")))
+            Err(AppError::TookTooLong(format!("{id} did not exit within {wait} s")))
         }
-        _ => Ok(()), // its end of the line is closed
+        _ => Ok(()), // the watcher has closed the connection
     }
 }
 
@@ -281,7 +282,7 @@ mod tests {
     #[test]
     fn names_that_would_end_a_query_are_refused() {
         for (table, fits) in [("watch", true), ("monitoring.watch", true), ("a; DROP", false), ("", false)] {
-            assert_eq!(plain("name of a table", table, &['.']).is_ok(), fits, "{table}");
+            assert_eq!(plain("table name", table, &['.']).is_ok(), fits, "{table}");
         }
     }
 }

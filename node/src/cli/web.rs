@@ -8,26 +8,24 @@ use crate::{app::AppError, identity::Role};
 /// `tasuki web …`
 #[derive(Debug, Subcommand)]
 pub enum WebVerb {
-    /// Print a link with which you log in to the web manager: good once, for five minutes
+    /// Print a one-time login link for the web manager, valid for five minutes
     Login,
-    /// Give somebody a password with which they log in to the web manager, or another one
+    /// Set or change a user's password for the web manager
     Password(PasswordArgs),
-    /// Take somebody's password back: who has logged in with it is out at once
+    /// Remove a user's password, which ends their sessions at once
     Withdraw {
-        /// Whose
+        /// The user
         name: String,
     },
 }
 
 /// `tasuki web password`
 #[derive(Debug, Args)]
-#[command(
-    after_help = "The password is asked for, or read from standard input: a line of at least 12 characters."
-)]
+#[command(after_help = "The password (at least 12 characters) is prompted for, or read from standard input.")]
 pub struct PasswordArgs {
-    /// Who gets it: the name that `tasuki history` shows
+    /// The user: the name that `tasuki history` shows
     pub name: String,
-    /// What they may do
+    /// Role to grant
     #[arg(long, value_enum)]
     pub role: RoleArg,
 }
@@ -45,7 +43,7 @@ pub(super) async fn perform(context: &Context, verb: WebVerb) -> Result<(), AppE
         }
         WebVerb::Withdraw { name } => {
             let accepted = context.connect().await?.web_withdraw(name.clone()).await?;
-            accepted_as(context, accepted, &format!("{name} has no password any more"))
+            accepted_as(context, accepted, &format!("the password of {name} was removed"))
         }
     }
 }
@@ -53,15 +51,14 @@ pub(super) async fn perform(context: &Context, verb: WebVerb) -> Result<(), AppE
 async fn login(context: &Context) -> Result<(), AppError> {
     let link = context.connect().await?.web_login().await?;
     context.out.say(&format!(
-        "Good once, until {}. The browser may not know the cluster's authority: compare the SHA-256 fingerprint of \
-         the certificate that it shows,\n{}",
+        "Valid for one use, until {}. If the browser does not trust the cluster's CA, check the certificate's SHA-256 fingerprint:\n{}",
         link.until,
         with_colons(&link.fingerprint)
     ));
     context.out.show(&link, |link| link.link.clone())
 }
 
-/// As browsers show it.
+/// Formats a fingerprint as browsers show it.
 fn with_colons(fingerprint: &str) -> String {
     let pairs: Vec<String> =
         fingerprint.as_bytes().chunks(2).map(|pair| String::from_utf8_lossy(pair).to_uppercase()).collect();

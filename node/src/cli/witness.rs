@@ -1,5 +1,5 @@
-//! `tasuki witness`, and `tasuki witness join | list | leave`. All of it is about this machine: no
-//! node is asked but the member that lets the witness in.
+//! `tasuki witness [join | list | leave]`. These commands work on this machine; only `join` contacts a
+//! cluster member.
 
 use std::{path::Path, process::ExitCode};
 
@@ -22,7 +22,7 @@ use crate::{
     witness::{self, DEFAULT_FOLDER, Membership, RecordFile, WitnessFolder},
 };
 
-/// Serves, or does what the verb says.
+/// Runs the witness, or the given subcommand.
 #[must_use]
 pub fn run(options: &Options, arguments: WitnessArgs) -> ExitCode {
     let out = Output::new(options.json, options.color);
@@ -81,7 +81,7 @@ async fn join(
     });
     out.show(&value, |_| {
         let next = if folder.is_served() {
-            "The witness that runs here serves it at once.".to_owned()
+            "The running witness serves it immediately.".to_owned()
         } else if folder.place() == Path::new(DEFAULT_FOLDER) {
             "Start it:  systemctl enable --now tasuki-witness".to_owned()
         } else {
@@ -91,7 +91,7 @@ async fn join(
     })
 }
 
-/// One cluster, as it is listed.
+/// One row of `witness list`.
 #[derive(Debug, Serialize)]
 struct Listed {
     cluster: String,
@@ -100,9 +100,9 @@ struct Listed {
     #[serde(flatten)]
     role: Role,
     addresses: Vec<String>,
-    /// What the record says, for a witness that keeps one.
+    /// The tie-break record, if this witness stores one.
     record: Option<String>,
-    /// Why it cannot be served, or not whole.
+    /// Why the cluster cannot be served, or not fully.
     problem: Option<String>,
     folder: String,
 }
@@ -112,7 +112,7 @@ fn list(out: &Output, folder: &WitnessFolder) -> Result<(), AppError> {
     for place in folder.clusters()? {
         match Membership::load(&place) {
             Ok(membership) => listed.push(row(&membership)),
-            // The others are listed nevertheless.
+            // Still list the other clusters.
             Err(error) => eprintln!("{}: {error} ({})", place.display(), error.code()),
         }
     }
@@ -136,7 +136,7 @@ fn list(out: &Output, folder: &WitnessFolder) -> Result<(), AppError> {
             .collect();
         let mut text = table(&["CLUSTER", "NAME", "KIND", "ADDRESSES", "NOTE"], &rows, out.color);
         if !served {
-            text.push_str("\nno process serves them now; start `tasuki witness`\n");
+            text.push_str("\nno witness process is running; start `tasuki witness`\n");
         }
         text
     })
@@ -169,13 +169,12 @@ fn leave(out: &Output, folder: &WitnessFolder, cluster: &str, yes: bool) -> Resu
     let place = folder.find(cluster)?;
     if !yes {
         return Err(AppError::Invalid(format!(
-            "leaving {cluster} removes what this witness keeps for it, for good; say --yes, best after its \
-             [[witness]] was taken out of the configuration"
+            "leaving {cluster} permanently deletes this witness's data for it; use --yes, preferably after removing its [[witness]] from the configuration"
         )));
     }
     folder.remove(&place)?;
     out.show(&json!({ "cluster": cluster, "left": true }), |_| {
-        format!("this machine is no witness of cluster {cluster} any more")
+        format!("this machine is no longer a witness of cluster {cluster}")
     })
 }
 

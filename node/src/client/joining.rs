@@ -1,4 +1,4 @@
-//! Becoming a member: finds one that answers, shows it the token, and asks again while the cluster is busy.
+//! Joins a cluster: finds a member that responds, presents the token, and retries while the cluster is busy.
 
 use std::time::Duration;
 
@@ -18,43 +18,42 @@ use crate::{
     identity::{Authority, KeyRequest, Token, explain_tls, verify_authority},
 };
 
-/// So long it may take to find out who answers at all addresses together.
+/// Time to find a responding member, shared among all addresses.
 const FIND_WITHIN: Duration = Duration::from_secs(10);
-/// One answer may take so long: others may be let in before.
+/// Timeout of one join request; other joins may be ahead of it.
 const ANSWER_WITHIN: Duration = Duration::from_secs(30);
-/// A cluster that is busy, or has no leader, is asked again for so long.
+/// How long to retry while the cluster is busy or has no leader.
 const BUSY_FOR: Duration = Duration::from_secs(60);
-/// Before it is asked again.
+/// Delay between retries.
 const AGAIN: Duration = Duration::from_millis(500);
 
-/// Who wants to join.
+/// A request to join.
 pub struct Joining<'a> {
-    /// With this token.
     pub token: &'a Token,
-    /// As this server or witness.
+    /// The name of the joining server or witness.
     pub server: &'a ServerName,
-    /// With this key, by which it is known when it asks again.
+    /// Its key, which identifies it on a retry.
     pub key: &'a KeyRequest,
-    /// As a witness.
+    /// Whether it joins as a witness.
     pub witness: bool,
 }
 
-/// Why one address did not let it in.
+/// Why a join failed at one address.
 enum Miss {
     /// No member of the cluster was reached there.
     Nobody(AppError),
-    /// A member cannot say now.
+    /// The member cannot decide now; retry.
     Busy(AppError),
-    /// It is refused.
+    /// The refusal is final.
     Refused(AppError),
 }
 
 impl Joining<'_> {
-    /// Asks the members at these addresses in turn, until one lets it in or says no. `waits` hears it once
-    /// when the cluster is busy and will be asked again.
+    /// Tries the addresses in turn until a member accepts or refuses. `waits` is called once if the cluster
+    /// is busy and the request will be retried.
     ///
     /// # Errors
-    /// Nobody of the token's cluster answers anywhere, it refuses, or it was busy for too long.
+    /// When no member of the token's cluster responds, the cluster refuses, or it stays busy for too long.
     pub async fn ask(
         &self,
         members: &[String],
@@ -86,7 +85,7 @@ impl Joining<'_> {
         }
     }
 
-    /// Verifies who answers there, and then shows the token.
+    /// Verifies the member's certificate authority before it sends the token.
     async fn ask_one(&self, member: &str, patience: Duration, began: WallTime) -> Result<Admission, Miss> {
         let address = resolve(member).await.map_err(Miss::Nobody)?;
         let found = verify_authority(address, self.token, patience).await;
@@ -117,16 +116,15 @@ impl Joining<'_> {
     fn not_yet(&self, error: &AppError) -> AppError {
         AppError::Coded {
             code: error.code().to_owned(),
-            message: format!("{} was not let in within {} s: {error}", self.server, BUSY_FOR.as_secs()),
-            remedy: "look at `tasuki cluster status` on a member, then say the same here again: the token stays good \
-                     for this machine until it expires"
+            message: format!("{} was not admitted within {} s: {error}", self.server, BUSY_FOR.as_secs()),
+            remedy: "check `tasuki cluster status` on a member, then repeat this command: the token stays valid for this machine until it expires"
                 .to_owned(),
             exit: error.exit(),
         }
     }
 }
 
-/// What was found at several addresses, in one error.
+/// Combines the errors of several addresses.
 fn together(mut errors: Vec<AppError>) -> AppError {
     if errors.len() == 1 {
         return errors.remove(0);

@@ -1,6 +1,5 @@
-//! A client of a node: the methods of [`App`](crate::app::App), with the same names, values and errors.
-//! Whoever shows a cluster asks through it and has only to print. The methods stand beside what serves
-//! them, in `edge/grpc`.
+//! The gRPC client of a node. It mirrors the methods of [`App`](crate::app::App), with the same names, values
+//! and errors. The methods are defined next to their handlers, in `edge/grpc`.
 
 mod joining;
 mod place;
@@ -40,18 +39,18 @@ use crate::{
 #[derive(Clone)]
 pub struct Client {
     channel: Channel,
-    /// Where a stream connects anew: what is asked here has a time limit.
+    /// Where streams open their own connection, because `channel` has a request timeout.
     place: Option<Place>,
-    /// Whoever takes also old answers, and wants to know what else they say.
+    /// If set, stale responses are accepted, and response flags are recorded here.
     asides: Option<Arc<Asides>>,
 }
 
-/// What answers say besides.
+/// Flags that the node sets in response metadata.
 #[derive(Debug, Default)]
 pub struct Asides {
-    /// No quorum confirms what was answered.
+    /// The response is not confirmed by a quorum, and may be stale.
     pub may_be_old: AtomicBool,
-    /// The certificate had better be replaced now.
+    /// The client certificate is due for renewal.
     pub renew: AtomicBool,
 }
 
@@ -70,41 +69,41 @@ async fn unary(
     grpc.unary(request, PathAndQuery::from_static(path), BytesCodec).await
 }
 
-/// Whether a call has not left this machine, because the other side had just ended the connection: it may be made again
-/// over the next one. One that was not answered in time, or was given up by the other side, may be done already.
+/// Whether a request never left this machine because the peer had just closed the connection, so that a retry
+/// is safe. A request that timed out, or that the peer aborted, may already have been executed.
 pub(crate) fn was_not_sent(status: &Status) -> bool {
     let causes = std::iter::successors(status.source(), |&cause| cause.source());
     causes.filter_map(|cause| cause.downcast_ref::<hyper::Error>()).any(hyper::Error::is_canceled)
 }
 
 impl Client {
-    /// Over a connection that is there.
+    /// Uses an existing connection.
     #[must_use]
     pub fn over(channel: Channel) -> Self {
         Self { channel, place: None, asides: None }
     }
 
-    /// The same node without a limit to how long an answer takes.
+    /// Reconnects to the same node without a request timeout.
     ///
     /// # Errors
-    /// When nobody answers there.
+    /// When the node is unreachable.
     pub async fn patient(self) -> Result<Self, AppError> {
         let Some(place) = &self.place else { return Ok(self) };
         Ok(Self { channel: place.for_long().await?, ..self })
     }
 
-    /// Takes also answers that no quorum confirms, and notes there what they say besides.
+    /// Accepts responses that no quorum confirms, and records response flags in `noted`.
     #[must_use]
     pub fn taking_old(self, noted: Arc<Asides>) -> Self {
         Self { asides: Some(noted), ..self }
     }
 
-    /// One question, in our values.
+    /// Makes a unary call, and converts the response to a domain type.
     pub(crate) async fn ask<Q: Call, A: OnWire<Q::Answer>>(&self, request: Q) -> Result<A, AppError> {
         A::from_wire(self.call(Request::new(request)).await?).map_err(unreadable)
     }
 
-    /// As [`Client::ask`], by a server in the name of somebody who asked it.
+    /// Like [`Client::ask`], for a server that forwards a request on behalf of its caller.
     pub(crate) async fn ask_for<Q: Call, A: OnWire<Q::Answer>>(
         &self,
         request: Q,
@@ -113,7 +112,7 @@ impl Client {
         A::from_wire(self.call(on_behalf(Request::new(request), by)).await?).map_err(unreadable)
     }
 
-    /// One question, as it goes over the wire.
+    /// Makes a unary call with wire types.
     pub(crate) async fn call<Q: Call>(&self, request: Request<Q>) -> Result<Q::Answer, Status> {
         let answer = self.exchange(Q::PATH, request.map(|request| request.encode_to_vec())).await?;
         decoded(answer)
@@ -147,7 +146,7 @@ impl Client {
         })
     }
 
-    /// A question whose answers go on for as long as somebody listens.
+    /// Opens a server stream.
     pub(crate) async fn follow<Q: Watch, A: OnWire<Q::Answer>>(
         &self,
         request: Q,
@@ -155,7 +154,7 @@ impl Client {
         self.follow_as(Request::new(request)).await
     }
 
-    /// As [`Client::follow`], by a server in the name of somebody who asked it.
+    /// Like [`Client::follow`], for a server that forwards a request on behalf of its caller.
     pub(crate) async fn follow_for<Q: Watch, A: OnWire<Q::Answer>>(
         &self,
         request: Q,
@@ -191,37 +190,37 @@ fn decoded<M: prost::Message + Default>(answer: Bytes) -> Result<M, Status> {
     M::decode(answer).map_err(|error| Status::internal(error.to_string()))
 }
 
-/// An answer that this version cannot read.
+/// The error for a response that this version cannot decode.
 #[expect(clippy::needless_pass_by_value, reason = "made for map_err")]
 fn unreadable(error: Malformed) -> AppError {
     AppError::Failed(format!("the node's answer cannot be read ({error}): it may run another version"))
 }
 
-/// Answers, as they come.
+/// A stream of responses.
 pub struct Following<A> {
     answers: Streaming<Bytes>,
     read: fn(Bytes) -> Result<A, AppError>,
 }
 
 impl<A> Following<A> {
-    /// The next one.
+    /// The next response of an endless stream.
     ///
     /// # Errors
-    /// When the node has ended, or says why there are no more.
+    /// When the stream ends or the node reports an error.
     pub async fn next(&mut self) -> Result<A, AppError> {
         let ended = || AppError::Unreachable("the node ended the connection".to_owned());
         self.more().await?.ok_or_else(ended)
     }
 
-    /// The next one of answers that come to an end; `None` when there are no more.
+    /// The next response of a finite stream; `None` at its end.
     ///
     /// # Errors
-    /// As the node says, or because it cannot be reached any more.
+    /// When the node reports an error or becomes unreachable.
     pub async fn more(&mut self) -> Result<Option<A>, AppError> {
         self.answers.message().await?.map(self.read).transpose()
     }
 
-    /// All of them, up to what went wrong.
+    /// Converts to a [`Stream`] that ends after the first error.
     pub(crate) fn into_stream(self) -> impl Stream<Item = Result<A, AppError>> {
         stream::unfold(Some(self), |answers| async move {
             let mut answers = answers?;

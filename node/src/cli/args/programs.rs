@@ -1,4 +1,4 @@
-//! What runs until it is ended: lab, witness, guard, node.
+//! Arguments of the long-running commands: lab, witness, guard, node and watch-database.
 
 use std::{net::SocketAddr, path::PathBuf};
 
@@ -7,59 +7,59 @@ use clap::{Args, Subcommand};
 /// `tasuki lab …`
 #[derive(Debug, Args)]
 pub struct LabArgs {
-    /// The lab's folder; by default one of your own in the run-time or temporary folder
+    /// The lab's directory (default: a per-user one in the runtime or temporary directory)
     #[arg(long, global = true, value_name = "DIR")]
     pub dir: Option<PathBuf>,
-    /// Keep the folder, with the logs and registries in it, when the lab ends
+    /// Keep the directory, with its logs and registries, when the lab ends
     #[arg(long)]
     pub keep: bool,
-    /// What to do; starts the lab and shows its service until Ctrl-C when not given.
+    /// The subcommand; `up` by default.
     #[command(subcommand)]
     pub verb: Option<LabVerb>,
 }
 
-/// What to do with the lab.
+/// `tasuki lab …` subcommands.
 #[derive(Debug, Subcommand)]
 pub enum LabVerb {
     /// Start the lab and show its service until Ctrl-C
     Up,
-    /// Kill a server of the lab, guard and node and all, as a power loss would
+    /// Kill all processes of a lab server, as a power loss would
     Kill {
         /// The server
         server: String,
     },
-    /// Start a server again that was killed
+    /// Restart a server that was killed
     Start {
         /// The server
         server: String,
     },
-    /// Cut a server's cables
+    /// Cut a server's network links
     Cut {
         /// The server
         server: String,
         /// Only on this network
         network: Option<String>,
     },
-    /// Mend a server's cables
+    /// Restore a server's network links
     Heal {
-        /// The server; every one when not given
+        /// The server (default: all)
         server: Option<String>,
     },
-    /// Show the lab's cluster
+    /// Show the status of the lab's cluster
     Status,
-    /// Take everything down
+    /// Shut the lab down
     Down,
 }
 
 /// `tasuki witness …`
 #[derive(Debug, Args)]
 pub struct WitnessArgs {
-    /// What to do; serves every cluster of the folder (--data) when not given.
+    /// The subcommand; without one, serves every cluster in the data directory (--data).
     #[command(subcommand)]
     pub verb: Option<WitnessVerb>,
 }
 
-/// What to do with the witness of this machine.
+/// `tasuki witness …` subcommands.
 #[derive(Debug, Subcommand)]
 pub enum WitnessVerb {
     /// Become a witness of a cluster, with a token from `tasuki cluster token`
@@ -67,23 +67,23 @@ pub enum WitnessVerb {
         /// A member, as ADDRESS or ADDRESS:PORT
         #[arg(value_name = "ADDRESS")]
         member: String,
-        /// Where else members are, tried in turn
+        /// Further members, tried in order
         #[arg(value_name = "ADDRESS")]
         others: Vec<String>,
-        /// The token
+        /// The join token
         #[arg(long, env = "TASUKI_TOKEN", hide_env_values = true)]
         token: String,
-        /// Which [[witness]] of the configuration this is
+        /// The name of this [[witness]] in the configuration
         #[arg(long, value_name = "NAME", default_value = "witness")]
         name: String,
     },
-    /// The clusters of which this machine is a witness, and what it keeps for them
+    /// List the clusters that this witness serves, with their tie-break records
     List,
-    /// Be a witness of a cluster no more, and remove what is kept for it
+    /// Stop serving a cluster, and delete its data
     Leave {
         /// The cluster
         cluster: String,
-        /// Yes, remove it
+        /// Confirm the deletion
         #[arg(long)]
         yes: bool,
     },
@@ -92,16 +92,16 @@ pub enum WitnessVerb {
 /// `tasuki guard`
 #[derive(Debug, Args)]
 pub struct GuardArgs {
-    /// Folder for what is of one boot only; by default under /run
+    /// Runtime directory (default: /run/tasuki, or `run` in a non-default data directory)
     #[arg(long, env = "TASUKI_RUN", value_name = "DIR")]
     pub run: Option<PathBuf>,
     /// The watchdog device
     #[arg(long, value_name = "DEVICE")]
     pub watchdog: Option<PathBuf>,
-    /// Never reboot or power off the machine: say what would be done
+    /// Never reboot or power off the machine; only log what would be done
     #[arg(long)]
     pub no_power: bool,
-    /// Keep programs together by marks rather than by control groups
+    /// Track processes by a mark in their environment instead of by cgroups
     #[arg(long)]
     pub marked: bool,
 }
@@ -109,7 +109,7 @@ pub struct GuardArgs {
 /// `tasuki node`
 #[derive(Debug, Args)]
 pub struct NodeArgs {
-    /// Folder for what is of one boot only; by default under /run
+    /// Runtime directory (default: /run/tasuki, or `run` in a non-default data directory)
     #[arg(long, env = "TASUKI_RUN", value_name = "DIR")]
     pub run: Option<PathBuf>,
 }
@@ -117,15 +117,15 @@ pub struct NodeArgs {
 /// `tasuki watch-database`
 #[derive(Clone, Debug, Args)]
 pub struct WatchDatabaseArgs {
-    /// A name for this watch
+    /// A name for this watcher
     pub id: String,
     /// The database: postgresql://ADDRESS[:PORT][/DATABASE], mysql://ADDRESS, or KIND:///PATH/OF/ITS/SOCKET
     #[arg(short = 'd', long, value_name = "CONNECT", required_unless_present = "stop")]
     pub connect: Option<String>,
-    /// Who logs in [default: postgres or root]
+    /// Database user [default: postgres or root]
     #[arg(short = 'u', long, value_name = "USER")]
     pub user: Option<String>,
-    /// Their password; others on this machine can read it here, but not in the environment
+    /// Password; prefer the environment variable, because other local users can read a command line
     #[arg(
         short = 'p',
         long,
@@ -134,19 +134,19 @@ pub struct WatchDatabaseArgs {
         value_name = "PASSWORD"
     )]
     pub password: Option<String>,
-    /// The table that is written and read; it is made
+    /// The table to write and read; it is created if necessary
     #[arg(short = 't', long, value_name = "TABLE", default_value = "tasuki_watch")]
     pub table: String,
-    /// Seconds from one look to the next
+    /// Seconds between probes
     #[arg(short = 'i', long, value_name = "SECONDS", default_value_t = 60, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub interval: u32,
-    /// So many looks more after one that failed, before this ends
+    /// Retries after a failed probe before the watcher exits
     #[arg(short = 'c', long, value_name = "COUNT", default_value_t = 2, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub retries: u32,
-    /// Seconds that an answer may take
+    /// Timeout of a query, in seconds
     #[arg(short = 'r', long, value_name = "SECONDS", default_value_t = 120, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub reply: u32,
-    /// End the watch of that name instead, and wait so many seconds until it has ended
+    /// Stop the watcher of that name instead, and wait up to WAIT seconds for it to exit
     #[arg(long, value_name = "WAIT", num_args = 0..=1, default_missing_value = "0")]
     pub stop: Option<u32>,
 }
@@ -154,7 +154,7 @@ pub struct WatchDatabaseArgs {
 /// `tasuki __demo-http`
 #[derive(Debug, Args)]
 pub struct DemoHttpArgs {
-    /// Where to listen
+    /// Address to listen on
     #[arg(long, value_name = "ADDRESS:PORT")]
     pub listen: SocketAddr,
 }

@@ -1,4 +1,4 @@
-//! What the answers of a node say about a shutdown.
+//! Tests how the progress of a shutdown is derived from a node's status.
 
 #![allow(clippy::unwrap_used)]
 
@@ -47,11 +47,11 @@ fn one_server_has_stopped_when_it_is_down_and_silent_or_a_new_one() {
     let kiki = before(Who::Server("kiki".into()), None);
     let says = |server, web| kiki.progress(&seen("running", server, web));
     let stopping = says(server("kiki", "leaving", 3, false), Some(("kiki", "offline_pending")));
-    assert_eq!(underway(stopping), "kiki is stopping, and waits for web");
+    assert_eq!(underway(stopping), "kiki is stopping, waiting for web");
     let stuck = says(server("kiki", "leaving", 3, false), Some(("kiki", "offline_failure")));
-    assert_eq!(underway(stuck), "kiki is stopping, and waits for web (its db does not stop)");
+    assert_eq!(underway(stuck), "kiki is stopping, waiting for web (its db does not stop)");
     let elsewhere = says(server("kiki", "down", 3, false), Some(("lala", "online")));
-    assert_eq!(underway(elsewhere), "kiki is stopping, and waits for its last word");
+    assert_eq!(underway(elsewhere), "kiki is stopping, waiting for the node to exit");
     assert_eq!(says(server("kiki", "down", 3, true), None), Progress::Left);
     assert_eq!(says(server("kiki", "up", 4, false), None), Progress::Left, "somebody has started it again");
 }
@@ -61,7 +61,7 @@ fn a_cluster_stops_as_a_whole_and_can_be_called_back() {
     let all = before(Who::Cluster, None);
     let says = |mode, kiki, web| all.progress(&seen(mode, kiki, web));
     let stopping = says("stopping", server("kiki", "up", 3, false), Some(("lala", "offline_pending")));
-    assert_eq!(underway(stopping), "the cluster is stopping, and waits for web");
+    assert_eq!(underway(stopping), "the cluster is stopping, waiting for web");
     assert_eq!(says("running", server("kiki", "up", 3, false), None), Progress::CalledOff);
 }
 

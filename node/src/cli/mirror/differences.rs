@@ -1,22 +1,22 @@
-//! What differs between copies, as text.
+//! Renders the differences between replicas.
 
 use super::bytes;
 use crate::app::mirrors::Difference;
 
-/// So many files are named; JSON has more.
+/// Maximum number of files listed; `--json` has the rest.
 const FILES: usize = 100;
 
-/// A paragraph for each side.
+/// Renders one paragraph per replica.
 pub(super) fn text(parts: &[Difference]) -> String {
     if parts.is_empty() {
-        return "no copy is known to have what another one lacks".to_owned();
+        return "no known differences between the replicas".to_owned();
     }
     parts.iter().map(one).collect::<Vec<_>>().join("\n")
 }
 
 fn one(part: &Difference) -> String {
     let Some(lacks) = &part.lacks else { return format!("{}: {}", part.server, part.note) };
-    let places = if part.places_in_all == 1 { "place" } else { "places" };
+    let places = if part.places_in_all == 1 { "range" } else { "ranges" };
     let mut text = format!(
         "{} has {} in {} {places} that {lacks} may lack",
         part.server,
@@ -31,7 +31,7 @@ fn one(part: &Difference) -> String {
             text += &format!("\n    {file}");
         }
         if count > FILES {
-            text += &format!("\n    and {} more: --json names them", count - FILES);
+            text += &format!("\n    and {} more: --json lists them", count - FILES);
         }
     }
     if !part.note.is_empty() {
@@ -59,8 +59,8 @@ mod tests {
         let lala = Difference::unknown("lala".into(), "it is off".into());
         assert_eq!(
             text(&[kiki, lala]),
-            "kiki has 8.0 KiB in 1 place that lala may lack\n  1 file (ext4)\n    /a\nlala: it is off"
+            "kiki has 8.0 KiB in 1 range that lala may lack\n  1 file (ext4)\n    /a\nlala: it is off"
         );
-        assert!(text(&[]).contains("no copy"));
+        assert!(text(&[]).contains("no known differences"));
     }
 }

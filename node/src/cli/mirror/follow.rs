@@ -1,4 +1,4 @@
-//! Waiting for a rebuild or a check, with a bar.
+//! Waits for a resync or a verification, with a progress bar.
 
 use std::{process::ExitCode, time::Duration};
 
@@ -23,31 +23,32 @@ use crate::{
     client::Client,
 };
 
-/// Between two looks.
+/// Polling interval.
 const BEAT: Duration = Duration::from_millis(300);
-/// An order takes effect within this: a rebuild that is not seen to begin has ended, or never began.
+/// A request takes effect within this time: a resync that is not seen by then has already finished, or never
+/// started.
 const BEGINS_WITHIN: Duration = Duration::from_secs(10);
 
-/// What a look came to.
+/// The result of one poll.
 enum Step {
     Done(String),
     Failed(String),
     Underway(String),
-    /// Nothing of it is seen.
+    /// No activity is visible.
     Idle,
 }
 
-/// How a disk was before an order: a short rebuild can be over before the first look at it.
+/// A volume's status before a request: a short resync can finish before the first poll.
 pub(super) struct Before(Option<VolumeStatus>);
 
 impl Before {
-    /// As it is now.
+    /// Fetches the current status.
     pub(super) async fn look(client: &Client, volume: &VolumeName) -> Result<Self, AppError> {
         Ok(Self(client.mirror_status(Some(volume.clone())).await?.into_iter().next()))
     }
 
-    /// Whether a copy that is up to date now was not then, or not all the time: it was put out since,
-    /// which began a generation of the data.
+    /// Whether a replica that is up to date now was not before, or was excluded in between, which started a
+    /// new data generation.
     fn was_other(&self, now: &VolumeStatus, copy: &ServerName) -> bool {
         let Self(before) = self;
         before.as_ref().is_some_and(|before| {
@@ -56,7 +57,7 @@ impl Before {
     }
 }
 
-/// Until every copy that is rebuilt is up to date.
+/// Waits until every resync target is up to date.
 pub(super) async fn rebuild(
     context: &Context,
     client: &Client,
@@ -67,13 +68,14 @@ pub(super) async fn rebuild(
     let copies = done.copies.clone();
     let begun =
         |copies: &[ServerName]| copies.iter().map(|copy| copy.as_str()).collect::<Vec<_>>().join(", ");
-    let text = format!("{volume} is copied from {} to {}", done.server, begun(&copies));
+    let text = format!("{volume} is resyncing from {} to {}", done.server, begun(&copies));
     let ordered = Ordered { volume: volume.clone(), done };
     if wait.no_wait {
         context.out.show(&ordered, |_| text)?;
         return Ok(ExitCode::SUCCESS);
     }
-    // Copies that were good before are good until the first block: seen under way, they count.
+    // An up-to-date replica stays so until the first block is copied, so it counts as done only after it was
+    // seen resyncing.
     let mut moved: Vec<ServerName> = Vec::new();
     let look = |status: &VolumeStatus| rebuilt(status, &before, &copies, &mut moved);
     watch(context, client, volume, wait, look).await
@@ -96,23 +98,24 @@ fn rebuilt(
             if !moved.contains(&copy.server) {
                 moved.push(copy.server.clone());
             }
-            let rests = if copy.link == LinkState::Paused { " (it rests)" } else { "" };
+            let rests = if copy.link == LinkState::Paused { " (paused)" } else { "" };
             let far = copy.progress.as_ref().map(tables::progress).unwrap_or_default();
             return Step::Underway(format!("{} to {}{rests} {far}", status.name, copy.server));
         }
         match here.disk {
             DiskState::Failed | DiskState::Diskless => {
-                return Step::Failed(format!("the copy on {} is {}", copy.server, here.disk));
+                return Step::Failed(format!("the replica on {} is {}", copy.server, here.disk));
             }
             DiskState::UpToDate if moved.contains(&copy.server) || before.was_other(status, &copy.server) => {
             }
             _ => waiting = true,
         }
     }
-    if waiting { Step::Idle } else { Step::Done(format!("every copy of {} is up to date", status.name)) }
+    if waiting { Step::Idle } else { Step::Done(format!("every replica of {} is up to date", status.name)) }
 }
 
-/// Until a rebuild that was ordered is seen to have begun: who looks for its end then does not come too early.
+/// Waits until a requested resync has visibly started, so that a later wait for its end does not return
+/// early.
 pub(super) async fn begun(client: &Client, volume: &VolumeName, before: &Before) -> Result<(), AppError> {
     let ordered = Instant::now();
     while ordered.elapsed() < BEGINS_WITHIN {
@@ -132,22 +135,22 @@ pub(super) async fn begun(client: &Client, volume: &VolumeName, before: &Before)
     Ok(())
 }
 
-/// Until every copy is up to date, whoever has begun to copy.
+/// Waits until every replica is up to date, regardless of who started the resync.
 pub(super) async fn until_good(
     context: &Context,
     client: &Client,
     volume: &VolumeName,
     wait: Waiting,
 ) -> Result<ExitCode, AppError> {
-    // An unknown disk is an error, and nothing to wait for.
+    // Fail at once for an unknown disk.
     client.mirror_status(Some(volume.clone())).await?;
     let look = |status: &VolumeStatus| {
         let progress = status.copies.iter().find_map(|copy| Some((&copy.server, copy.progress.as_ref()?)));
         match progress {
             Some((server, far)) => Step::Underway(format!("{volume} to {server} {}", tables::progress(far))),
-            // One that was good before its server was lost may be, and is not known.
+            // Check the colour: a replica whose server was lost may still be recorded as up to date.
             None if status.copies.iter().all(|copy| copy.colour == Colour::Green) => {
-                Step::Done(format!("every copy of {volume} is up to date"))
+                Step::Done(format!("every replica of {volume} is up to date"))
             }
             None => Step::Idle,
         }
@@ -155,7 +158,7 @@ pub(super) async fn until_good(
     watch(context, client, volume, wait, look).await
 }
 
-/// Until the check has said what it found.
+/// Waits for the result of a verification.
 pub(super) async fn verify(
     context: &Context,
     client: &Client,
@@ -166,7 +169,9 @@ pub(super) async fn verify(
     let server = done.server.clone();
     let ordered = Ordered { volume: volume.clone(), done };
     if wait.no_wait {
-        context.out.show(&ordered, |one| format!("{} is compared by {}", one.volume, one.done.server))?;
+        context
+            .out
+            .show(&ordered, |one| format!("{} is being verified by {}", one.volume, one.done.server))?;
         return Ok(ExitCode::SUCCESS);
     }
     let look = |status: &VolumeStatus| {
@@ -204,7 +209,7 @@ async fn watch(
         let mut idle_since = Instant::now();
         loop {
             let found = match client.mirror_status(Some(volume.clone())).await {
-                // The node that is asked may be starting again.
+                // The queried node may be restarting.
                 Err(error) if error.exit() == Exit::Unreachable && idle_since.elapsed() < BEGINS_WITHIN => {
                     Vec::new()
                 }
@@ -220,7 +225,7 @@ async fn watch(
                     }
                     Step::Idle if idle_since.elapsed() >= BEGINS_WITHIN => {
                         return Err(AppError::Failed(format!(
-                            "{volume} is not seen under way; `tasuki mirror status {volume}` says how it is"
+                            "{volume} shows no progress; see `tasuki mirror status {volume}`"
                         )));
                     }
                     Step::Idle => {}
@@ -232,7 +237,7 @@ async fn watch(
     let limited = async {
         match wait.timeout {
             Some(limit) => timeout(limit, following).await.unwrap_or_else(|_| {
-                Err(AppError::TookTooLong(format!("{volume} is not done yet after {limit:?}; it goes on")))
+                Err(AppError::TookTooLong(format!("{volume} has not finished after {limit:?}; it continues")))
             }),
             None => following.await,
         }
@@ -241,7 +246,7 @@ async fn watch(
         biased;
         ended = limited => ended,
         _ = tokio::signal::ctrl_c() => {
-            context.out.say(&format!("not waiting any longer; it goes on by itself: `tasuki mirror status {volume}`"));
+            context.out.say(&format!("stopped waiting; the operation continues: `tasuki mirror status {volume}`"));
             return Ok(interrupted());
         }
     };

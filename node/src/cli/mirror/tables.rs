@@ -1,4 +1,4 @@
-//! Mirrored disks as tables.
+//! Renders the status of mirrored disks.
 
 use tasuki_core::mirror::{Colour, DiskState, LinkState, Role};
 
@@ -7,7 +7,7 @@ use crate::{
     cli::output::{Cell, Style, table},
 };
 
-/// Every copy of every disk, a line each.
+/// Renders one row per replica.
 #[must_use]
 pub fn status(volumes: &[VolumeStatus], color: bool) -> String {
     if volumes.is_empty() {
@@ -15,14 +15,27 @@ pub fn status(volumes: &[VolumeStatus], color: bool) -> String {
     }
     let rows: Vec<Vec<Cell>> =
         volumes.iter().flat_map(|volume| volume.copies.iter().map(|copy| row(volume, copy))).collect();
-    let heading =
-        ["VOLUME", "GROUP", "SERVER", "ROLE", "DISK", "LINK", "COLOUR", "LACKS", "PROGRESS", "LEFT", "NOTE"];
+    let heading = [
+        "VOLUME",
+        "GROUP",
+        "SERVER",
+        "ROLE",
+        "DISK",
+        "LINK",
+        "COLOUR",
+        "OUT OF SYNC",
+        "PROGRESS",
+        "LEFT",
+        "NOTE",
+    ];
     let mut text = table(&heading, &rows, color);
     for volume in volumes {
         let frozen = volume.copies.iter().find(|copy| copy.here.as_ref().is_some_and(|here| here.frozen));
         if let Some(copy) = frozen {
-            text +=
-                &format!("writes to {} wait on {} for what the cluster decides\n", volume.name, copy.server);
+            text += &format!(
+                "writes to {} are blocked on {} until the cluster decides\n",
+                volume.name, copy.server
+            );
         }
         for copy in &volume.copies {
             let problem = copy.here.as_ref().map(|here| here.problem.as_str()).unwrap_or_default();
@@ -32,8 +45,8 @@ pub fn status(volumes: &[VolumeStatus], color: bool) -> String {
         }
         if let Some(copy) = diverged(volume) {
             text += &format!(
-                "TSK-1805: the copies of {} have gone apart; `tasuki mirror differences {}` says what each has, \
-                 `tasuki mirror rebuild {} --discard {}` gives up what only {} has\n",
+                "TSK-1805: split brain: the replicas of {} have diverged; `tasuki mirror differences {}` shows how, \
+                 `tasuki mirror rebuild {} --discard {}` discards the changes on {}\n",
                 volume.name, volume.name, volume.name, copy.server, copy.server
             );
         }
@@ -41,7 +54,7 @@ pub fn status(volumes: &[VolumeStatus], color: bool) -> String {
     text
 }
 
-/// A copy whose data and the open one's have gone apart.
+/// A replica that has diverged from the primary (split brain).
 fn diverged(volume: &VolumeStatus) -> Option<&CopyStatus> {
     let is_open = |copy: &CopyStatus| copy.here.as_ref().is_some_and(|here| here.role == Role::Primary);
     volume.copies.iter().find(|copy| copy.link == LinkState::Diverged && !is_open(copy))
@@ -89,7 +102,7 @@ fn colour(colour: Colour) -> Cell {
     Cell::new(colour.to_string(), style)
 }
 
-/// One disk, with everything that is known of it.
+/// Renders all details of one disk.
 #[must_use]
 pub fn detail(volume: &VolumeStatus, color: bool) -> String {
     let mut text = String::new();
@@ -104,20 +117,24 @@ pub fn detail(volume: &VolumeStatus, color: bool) -> String {
     line("open on", volume.owner.as_ref().map_or_else(|| "no server".to_owned(), ToString::to_string));
     line("epoch", format!("{}, generation {} of its data", volume.epoch.0, volume.generation.0));
     let good: Vec<&str> = volume.good.iter().map(|server| server.as_str()).collect();
-    line("good copies", if good.is_empty() { "none yet".to_owned() } else { good.join(", ") });
+    line("up to date", if good.is_empty() { "none yet".to_owned() } else { good.join(", ") });
     if let Some(forced) = &volume.forced {
         let instead: Vec<&str> = forced.instead_of.iter().map(|server| server.as_str()).collect();
         line(
             "forced",
-            format!("from the copy on {} at {}, instead of {}", forced.server, forced.at, instead.join(", ")),
+            format!(
+                "from the replica on {} at {}, instead of {}",
+                forced.server,
+                forced.at,
+                instead.join(", ")
+            ),
         );
     }
     if let Some(copy) = diverged(volume) {
         line(
             "diverged",
             format!(
-                "TSK-1805: the copy on {} and the open one each have data that the other lacks; `tasuki mirror \
-                 differences {}` says what",
+                "TSK-1805: split brain: the replica on {} and the primary each have data that the other lacks; see `tasuki mirror differences {}`",
                 copy.server, volume.name
             ),
         );
@@ -139,7 +156,7 @@ fn copy_detail(copy: &CopyStatus, color: bool) -> String {
     line("data", copy.data.display().to_string());
     line("metadata", copy.metadata.display().to_string());
     line("silent", copy.silent.clone());
-    line("lacks", copy.dirty.filter(|dirty| *dirty > 0).map(bytes).unwrap_or_default());
+    line("out of sync", copy.dirty.filter(|dirty| *dirty > 0).map(bytes).unwrap_or_default());
     line("progress", copy.progress.as_ref().map(progress).unwrap_or_default());
     let Some(here) = &copy.here else { return text };
     line("role", here.role.to_string());
@@ -156,7 +173,7 @@ fn copy_detail(copy: &CopyStatus, color: bool) -> String {
         line(
             "writes",
             format!(
-                "{} ({}), {} under way",
+                "{} ({}), {} in flight",
                 counters.writes,
                 bytes(counters.written_bytes),
                 bytes(counters.in_flight)
@@ -166,7 +183,11 @@ fn copy_detail(copy: &CopyStatus, color: bool) -> String {
         line("flushes", counters.flushes.to_string());
         line(
             "frozen",
-            if here.frozen { "writes wait for what the cluster decides".to_owned() } else { String::new() },
+            if here.frozen {
+                "writes are blocked until the cluster decides".to_owned()
+            } else {
+                String::new()
+            },
         );
     }
     for peer in &here.peers {
@@ -178,7 +199,7 @@ fn copy_detail(copy: &CopyStatus, color: bool) -> String {
     text
 }
 
-/// What a check found, in a sentence.
+/// Summarises the result of a verification.
 #[must_use]
 pub fn verdict(verified: &crate::app::mirrors::Verified) -> String {
     let against = verified.server.as_ref().map_or_else(String::new, |server| format!(" with {server}"));
@@ -187,7 +208,7 @@ pub fn verdict(verified: &crate::app::mirrors::Verified) -> String {
     let mut text = match differs {
         0 => format!("{compared} compared{against}: no difference"),
         _ => format!(
-            "{compared} compared{against}: {} differ, in {} places",
+            "{compared} compared{against}: {} differ, in {} ranges",
             bytes(differs),
             verified.different.len()
         ),
@@ -201,7 +222,7 @@ pub fn verdict(verified: &crate::app::mirrors::Verified) -> String {
     text
 }
 
-/// A number of bytes in a unit that people read.
+/// Formats a size in binary units.
 #[must_use]
 pub fn bytes(bytes: u64) -> String {
     let units = ["KiB", "MiB", "GiB", "TiB", "PiB"];
@@ -234,7 +255,7 @@ fn left(progress: &ProgressView) -> Option<String> {
     })
 }
 
-/// How far it is, with a bar.
+/// Formats progress, with a bar.
 #[must_use]
 pub(super) fn progress(progress: &ProgressView) -> String {
     let parts = u128::from(progress.done) * 20;

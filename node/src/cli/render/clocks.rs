@@ -1,4 +1,4 @@
-//! The servers' clocks as a table.
+//! Renders the servers' clock offsets.
 
 use std::time::Duration;
 
@@ -8,19 +8,19 @@ use super::{
 };
 use crate::app::clocks::ServerClock;
 
-/// Logs of two servers are hard to read side by side from here on.
+/// The offset, in microseconds, from which the logs of two servers are hard to correlate.
 const FAR: u64 = 500_000;
 
-/// A line each.
+/// Renders one row per server.
 #[must_use]
 pub fn clocks(clocks: &[ServerClock], color: bool) -> String {
     let row = |clock: &ServerClock| -> Vec<Cell> {
         let far = clock.ahead_us.unsigned_abs() > FAR.saturating_add(clock.error_us);
         let offset = match clock {
             ServerClock { problem, .. } if !problem.is_empty() => {
-                Cell::new(format!("not known: {problem}"), Style::Dim)
+                Cell::new(format!("unknown: {problem}"), Style::Dim)
             }
-            ServerClock { reference: true, .. } => "the others are compared with it".into(),
+            ServerClock { reference: true, .. } => "reference".into(),
             _ => {
                 let word = if clock.ahead_us < 0 { "behind" } else { "ahead" };
                 let by = Duration::from_micros(clock.ahead_us.unsigned_abs());
@@ -34,13 +34,13 @@ pub fn clocks(clocks: &[ServerClock], color: bool) -> String {
         let kept = match (clock.kept_by.as_str(), clock.problem.is_empty()) {
             ("", true) => Cell::new("nothing", Style::Warn),
             _ if !clock.follows.is_empty() => match clock.right_in_s {
-                0 => format!("Tasuki, by {}", clock.follows).into(),
-                left => format!("Tasuki, by {}: right in {}", clock.follows, span(left)).into(),
+                0 => format!("Tasuki, following {}", clock.follows).into(),
+                left => format!("Tasuki, following {}: in sync in {}", clock.follows, span(left)).into(),
             },
             (keeper, _) => keeper.into(),
         };
         vec![clock.server.as_str().into(), offset, kept]
     };
     let rows: Vec<Vec<Cell>> = clocks.iter().map(row).collect();
-    table(&["SERVER", "CLOCK", "KEPT RIGHT BY"], &rows, color)
+    table(&["SERVER", "CLOCK", "SYNCHRONISED BY"], &rows, color)
 }

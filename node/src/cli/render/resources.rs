@@ -1,5 +1,5 @@
-//! The three forms of a resource's status. People and scripts know them by their columns, so they
-//! are kept to the character, without colours.
+//! The three formats of `resource status`. They match Oracle's `crsctl status resource` exactly and have no
+//! colours, because scripts parse them.
 
 use tasuki_core::registry::state::Target;
 
@@ -7,7 +7,7 @@ use crate::app::resources::view::{InstanceState, InstanceView, ResourceView};
 
 const RULE: &str = "--------------------------------------------------------------------------------";
 
-/// A line for each instance: local resources by server, cluster resources by number.
+/// Renders one line per instance: local resources by server, cluster resources by number.
 #[must_use]
 pub fn table(resources: &[ResourceView]) -> String {
     let mut lines =
@@ -58,13 +58,13 @@ pub fn list(resources: &[ResourceView]) -> String {
     resources.iter().map(one).collect::<Vec<_>>().join("\n\n")
 }
 
-/// What belongs to one instance stands below each other; nothing follows the last.
+/// Pads the values so that those of one instance line up; the last has no trailing padding.
 fn side_by_side<'a>(words: impl Iterator<Item = &'a str>, widths: &[usize]) -> String {
     let padded: Vec<String> = words.zip(widths).map(|(word, width)| format!("{word:<width$}")).collect();
     padded.join(", ").trim_end().to_owned()
 }
 
-/// Everything that is known of each instance.
+/// Renders all attributes of each instance.
 #[must_use]
 pub fn full(resources: &[ResourceView]) -> String {
     let one = |resource: &ResourceView| {
@@ -90,7 +90,7 @@ fn attributes(resource: &ResourceView, instance: &InstanceView) -> String {
         ("CURRENT_RCOUNT", instance.current_rcount.to_string()),
         ("FAILURE_COUNT", instance.failure_count.to_string()),
         ("FAILURE_HISTORY", history.join(" ")),
-        // The last number is that of the copy on one server, of which there is one.
+        // The last number is Oracle's degree ID, which is always 1 here.
         ("ID", format!("{} {} 1", resource.name, instance.number)),
         ("INCARNATION", instance.incarnation.to_string()),
         ("LAST_RESTART", (instance.last_restart.0 / 1000).to_string()),

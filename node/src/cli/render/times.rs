@@ -1,9 +1,9 @@
-//! The cluster's times as a table.
+//! Renders the cluster's timeouts.
 
 use super::super::output::{Cell, Style, table};
 use crate::app::times::ClusterTimes;
 
-/// A line each.
+/// Renders one row per timeout.
 #[must_use]
 pub fn times(times: &ClusterTimes, color: bool) -> String {
     let rows: Vec<Vec<Cell>> = times

@@ -1,30 +1,33 @@
-//! What people read of sentences that are kept in the registry, or that programs get with `--json`: those
-//! stay as they were first written.
+//! Rewords stored texts for display. Texts in the registry and in `--json` output never change, so this
+//! module matches them against templates.
 
 use std::{borrow::Cow, collections::BTreeMap, time::Duration};
 
 use tasuki_core::registry::{Author, Change};
 
-/// A kept sentence, and the one for people: `{}` stands for any text, `{1}` for the first of them.
+/// A stored template and its display form. `{}` matches any text; `{1}` inserts the first match.
 type Wording = (&'static str, &'static str);
 
-/// Why a group is where it is: by now that is over.
+/// Reasons why a group is on its server, in the past tense.
 const MOVED: [Wording; 5] = [
     ("its server {} is gone", "failed over when {1} was lost"),
     ("its server {} is shutting down", "moved when {1} was shut down"),
-    ("its home server {} is back", "went home when {1} came back"),
-    ("it is wanted online and nobody runs it", "started because it was wanted online"),
+    ("its home server {} is back", "failed back when {1} returned"),
+    ("it is wanted online and nobody runs it", "started because its desired state is online"),
     (
         "what {} needs of the outside is missing on {}, and not elsewhere",
-        "moved when {2} lacked what {1} needs",
+        "moved when a prerequisite of {1} was missing on {2}",
     ),
 ];
 
-/// Why nobody has it.
+/// Reasons why a group has no owner.
 const LEFT: [Wording; 3] = [
     ("its server {} is gone", "{1} was lost"),
     ("its server {} is shutting down", "{1} was shut down"),
-    ("what {} needs of the outside is missing on {}, and not elsewhere", "{2} lacked what {1} needs"),
+    (
+        "what {} needs of the outside is missing on {}, and not elsewhere",
+        "a prerequisite of {1} was missing on {2}",
+    ),
 ];
 
 const CHANGES: [Wording; 7] = [
@@ -33,22 +36,22 @@ const CHANGES: [Wording; 7] = [
     ("server {} (incarnation {}) has stopped", "server {1} has stopped"),
     ("server {} (incarnation {}) should be fenced", "server {1} has to be fenced"),
     ("server {} (incarnation {}) is fenced", "server {1} is fenced"),
-    ("the tie-break record shall say {}", "the tie-break record is about to say {1}"),
-    ("{} is tried again from the first", "{1} is tried again from the start"),
+    ("the tie-break record shall say {}", "the tie-break record will be set to {1}"),
+    ("{} is tried again from the first", "recovery of {1} restarts from the first escalation step"),
 ];
 
-/// How a server comes to have a group, and to have it no more.
+/// The changes by which a server acquires and releases a group.
 const OWNERS: [&str; 2] = ["{} owns {}, epoch {}", "{} released {}, epoch {}"];
 const RELEASE: &str = "{} (epoch {}) should be released";
 const FAILURES: &str = "{}: {} retries used, handed on {} times";
 const TIGHT: &str = "TSK-1790: {} apart on {}: `detect` of {} ms is too tight for it; {} ms would do";
 
-/// Why a group is where it is; or, without an owner, why it has none.
+/// Rewords the reason for a group's placement, or for its having no owner.
 pub(super) fn because(reason: &str, owned: bool) -> Cow<'_, str> {
     reword(reason, if owned { &MOVED } else { &LEFT })
 }
 
-/// One sentence of an explanation.
+/// Rewords one sentence of an explanation.
 pub(crate) fn explained(sentence: &str) -> String {
     if let Some(parts) = parts(sentence, FAILURES)
         && let [what, retries, failovers] = parts[..]
@@ -71,32 +74,30 @@ pub(super) fn times(count: &str) -> String {
     }
 }
 
-/// Warnings, of which those about one setting are one.
+/// Merges all TSK-1790 warnings into one, which recommends the largest value.
 pub(crate) fn warnings(all: &[String]) -> Vec<String> {
-    let longest = all
-        .iter()
-        .filter_map(|warning| tight(warning))
-        .max()
-        .map(|(fits, detect)| format!("detect = {detect:?} is tight here; use {fits:?} (TSK-1790)"));
+    let longest = all.iter().filter_map(|warning| tight(warning)).max().map(|(fits, detect)| {
+        format!("detect = {detect:?} is too low for the heartbeat jitter; use {fits:?} (TSK-1790)")
+    });
     let others = all.iter().filter(|warning| tight(warning).is_none()).cloned();
     longest.into_iter().chain(others).collect()
 }
 
-/// The `detect` that would do for one path, and the present one.
+/// Parses a TSK-1790 warning into the recommended `detect` and the current one.
 fn tight(warning: &str) -> Option<(Duration, Duration)> {
     let parts = parts(warning, TIGHT)?;
     let time = |at: usize| Some(Duration::from_millis(parts.get(at)?.parse().ok()?));
     Some((time(3)?, time(2)?))
 }
 
-/// Whether a change only says that something is on its way, and another one what became of it.
+/// Whether a change records a transitional state, whose outcome a later change records.
 pub(crate) fn is_passing(change: &Change) -> bool {
     ["{} is Online Pending on {}", "{} is Offline Pending on {}"]
         .iter()
         .any(|kept| parts(&change.what, kept).is_some())
 }
 
-/// Changes in words for people. Who has to give a group up, another of the changes says.
+/// Rewords changes for display. The server that must release a group is looked up in the other changes.
 #[must_use]
 pub fn changes(all: &[Change]) -> Vec<Change> {
     let mut owners = BTreeMap::new();
@@ -115,7 +116,7 @@ pub fn changes(all: &[Change]) -> Vec<Change> {
     let told = all.iter().map(|change| {
         let owned = parts(&change.what, OWNERS[0]).is_some();
         let reason = change.reason.as_ref().map(|reason| match &change.author {
-            // In their own words.
+            // An operator's reason is shown verbatim.
             Author::Operator(_) => reason.clone(),
             _ => because(reason, owned).into_owned(),
         });
@@ -131,7 +132,7 @@ fn reword<'a>(text: &'a str, wordings: &[Wording]) -> Cow<'a, str> {
     Cow::Owned(parts.iter().enumerate().fold((*told).to_owned(), fill))
 }
 
-/// What stands in the places of a kept sentence, if this is one.
+/// Matches `text` against a template, and returns the values of its placeholders.
 fn parts<'a>(text: &'a str, kept: &str) -> Option<Vec<&'a str>> {
     let mut literals = kept.split("{}");
     let mut rest = text.strip_prefix(literals.next()?)?;
@@ -158,7 +159,7 @@ mod tests {
 
     use super::*;
 
-    /// Every wording is of a sentence that there is.
+    /// The templates must match the texts that the enums produce.
     #[test]
     fn sentences_are_reworded_as_they_are_kept() {
         let (server, incarnation) = ("kiki".into(), Incarnation(3));
@@ -167,11 +168,11 @@ mod tests {
         let reasons = [
             (Reason::ServerGone { server: "kiki".into() }, "failed over when kiki was lost"),
             (Reason::ServerLeaving { server: "kiki".into() }, "moved when kiki was shut down"),
-            (Reason::HomeIsBack { server: "kiki".into() }, "went home when kiki came back"),
-            (Reason::StillWanted, "started because it was wanted online"),
+            (Reason::HomeIsBack { server: "kiki".into() }, "failed back when kiki returned"),
+            (Reason::StillWanted, "started because its desired state is online"),
             (
                 Reason::Lacks { resource: "ip".into(), server: "kiki".into() },
-                "moved when kiki lacked what ip needs",
+                "moved when a prerequisite of ip was missing on kiki",
             ),
         ];
         for (reason, told) in reasons {
@@ -216,7 +217,10 @@ mod tests {
         let tight = |fits| TooTight { worst: ms(210), patience: ms(300), fits: ms(fits) };
         let warning = |fits| tight(fits).sentence(&"mimi".into(), &"public".into(), ms(1000));
         let all = [warning(1500), "TSK-1843: another".to_owned(), warning(2200)];
-        assert_eq!(warnings(&all), ["detect = 1s is tight here; use 2.2s (TSK-1790)", "TSK-1843: another"]);
+        assert_eq!(
+            warnings(&all),
+            ["detect = 1s is too low for the heartbeat jitter; use 2.2s (TSK-1790)", "TSK-1843: another"]
+        );
     }
 
     #[test]
