@@ -1,17 +1,16 @@
-//! What this program says it reads of the registry (see `tasuki_core::registry::level`).
+//! The feature level that this program reports to the cluster (see `tasuki_core::registry::level`).
 
 use std::env;
 
 use tasuki_core::registry::{Level, level::Spoken};
 
-/// Holds this member, and with it the registry, at an older level: so long, the older version can be
-/// started again.
+/// Holds this member, and so the cluster, at an older feature level, which keeps a downgrade possible.
 pub const HOLD_VARIABLE: &str = "TASUKI_HOLD_LEVEL";
 
-/// This program, as far as it is not held back.
+/// This program's version and feature level, capped by [`HOLD_VARIABLE`].
 ///
 /// # Errors
-/// When it is held at something that is no level.
+/// When the variable is not a valid level.
 pub fn spoken() -> Result<Spoken, String> {
     held(&env::var_os(HOLD_VARIABLE).map(|text| text.to_string_lossy().into_owned()).unwrap_or_default())
 }
@@ -25,7 +24,9 @@ fn held(text: &str) -> Result<Spoken, String> {
         Ok(level) if Level(level) >= Level::BASE => {
             Ok(Spoken { level: known.level.min(Level(level)), ..known })
         }
-        _ => Err(format!("TSK-1842: {HOLD_VARIABLE} is {text:?}, which is no level: write a number from 1")),
+        _ => Err(format!(
+            "TSK-1842: {HOLD_VARIABLE} is {text:?}, which is not a feature level: use a number from 1"
+        )),
     }
 }
 

@@ -1,6 +1,6 @@
-//! Keeps this member's keys in step with the cluster's, and its certificate from ending. What comes next the registry
-//! says ([`tasuki_core::registry::keys`], [`tasuki_core::registry::certified`]); what is lacking is asked of a server that
-//! has it.
+//! Follows the cluster's key rotation on this member, and renews its certificate before it expires. The
+//! registry decides the next step ([`tasuki_core::registry::keys`], [`tasuki_core::registry::certified`]),
+//! and missing keys are fetched from a server that has them.
 
 use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
@@ -25,34 +25,34 @@ use crate::{
     identity::{Identity, NextKey, explain_tls},
 };
 
-/// For a connection, and for an answer.
+/// The timeout for a connection, and for a reply.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// Before somebody who did not get on asks again.
+/// The retry delay.
 const AGAIN: Duration = Duration::from_secs(5);
-/// Who has no registry asks so often whether there is anything new.
+/// The polling interval of a member without a registry.
 const NOW_AND_THEN: Duration = Duration::from_secs(60);
-/// So often it is looked whether a certificate ends soon.
+/// How often the certificate's expiry is checked.
 const LOOKS_EVERY: Duration = Duration::from_secs(3600);
-/// After this time the connections are over that were made with the key of before, and the others can forget it.
+/// By this time, connections with the previous key have ended, and the other members can forget it.
 const SETTLES: Duration = Duration::from_secs(10);
 
-/// A member's keys, and where it keeps them.
+/// Key rotation and certificate renewal for one member.
 pub struct Renewal {
     data: PathBuf,
     identity: Identity,
 }
 
 impl Renewal {
-    /// For the member with this data folder.
+    /// `data` is the member's data directory.
     #[must_use]
     pub fn new(data: PathBuf, identity: Identity) -> Self {
         Self { data, identity }
     }
 
-    /// Follows the registry, for as long as there is one.
+    /// Runs until the registry stops.
     pub async fn follow(self, mut registry: watch::Receiver<Arc<State>>) {
         let mut said = String::new();
-        // When it is looked at this member's certificate next.
+        // The time of the next certificate check.
         let mut look = Instant::now();
         loop {
             let state = registry.borrow_and_update().clone();
@@ -61,7 +61,7 @@ impl Renewal {
                 Next::Nothing => {
                     match self.due(&state).filter(|_| look <= Instant::now()).zip(state.config()) {
                         None => {
-                            // Time passes also where nothing happens.
+                            // Wake up for the next check even if the registry does not change.
                             let next =
                                 if look > Instant::now() { look } else { Instant::now() + LOOKS_EVERY };
                             if let Ok(Err(_)) = timeout_at(next, registry.changed()).await {
@@ -71,11 +71,12 @@ impl Renewal {
                         }
                         Some((due, config)) => {
                             let certified = self.certify(&config).await;
-                            // Two clocks do not agree: one of them may be set soon.
+                            // The two servers' clocks disagree about whether renewal is due. One of them may
+                            // be set soon.
                             let in_vain = due != Due::Say && matches!(certified, Ok(false));
                             look = Instant::now() + if in_vain { LOOKS_EVERY } else { SETTLES };
                             match certified {
-                                // Nobody waits for what is only listed.
+                                // Registering the current certificate is not urgent.
                                 Err(error) if due == Due::Say => {
                                     tracing::debug!(
                                         "the others do not know this member's certificate yet: {error}"
@@ -96,41 +97,42 @@ impl Renewal {
             match done {
                 Ok(()) if matches!(next, Next::Go(_)) => continue,
                 Ok(()) => {}
-                // A disk that is full, or a server that is away, stays so for a while: it is said once.
+                // A full disk or an unreachable server persists for a while: log it once.
                 Err(error) if error.to_string() == said => {}
                 Err(error) => {
                     said = error.to_string();
-                    tracing::warn!("this member's next keys: {said}");
+                    tracing::warn!("cannot renew this member's keys or certificate: {said}");
                 }
             }
-            // What was said comes back with the registry.
+            // The effect of a request arrives as a registry change.
             let _later = timeout(AGAIN, registry.changed()).await;
         }
     }
 
-    /// Asks now and then: for a witness that has no registry.
+    /// Polls the servers, for a witness that has no registry.
     pub async fn ask_now_and_then(self, config: ClusterConfig) {
         loop {
             match self.ask(&config).await {
                 Ok(true) => continue,
                 Ok(false) => {}
-                Err(error) => tracing::debug!("new keys: {error}"),
+                Err(error) => tracing::debug!("cannot check for new keys: {error}"),
             }
             if let Err(error) = self.certify(&config).await {
-                tracing::debug!("the next certificate: {error}");
+                tracing::debug!("cannot renew the certificate: {error}");
             }
             sleep(NOW_AND_THEN).await;
         }
     }
 
-    /// What is to be done about this member's certificate, if anything.
+    /// The action that is due for this member's certificate, if any.
     fn due(&self, state: &State) -> Option<Due> {
         let (key, until) = self.identity.key().zip(self.identity.ends().ok())?;
         let due = state.certificate_due(self.identity.server(), &key, until, wall_now());
         (due != Due::Nothing).then_some(due)
     }
 
-    /// Asks the servers, one after the other, for the next certificate, and goes on with it. Whether there was one.
+    /// Requests the next certificate from each server in turn, and installs it. Returns whether one was
+    /// issued.
     async fn certify(&self, config: &ClusterConfig) -> Result<bool, AppError> {
         let next = NextKey::new()?;
         let (has, until, wants) = (self.identity.public_key()?, self.identity.ends()?, next.public_key());
@@ -143,7 +145,10 @@ impl Renewal {
                 Ok(Certificates { certificates }) if certificates.is_empty() => return Ok(false),
                 Ok(Certificates { certificates }) => {
                     self.identity.take_certificates(&self.data, &next, certificates)?;
-                    tracing::info!("this member's next certificate ends on {}", self.identity.ends()?.date());
+                    tracing::info!(
+                        "this member's new certificate expires on {}",
+                        self.identity.ends()?.date()
+                    );
                     return Ok(true);
                 }
                 Err(error) => last = error,
@@ -157,12 +162,13 @@ impl Renewal {
         match stage {
             Stage::Taken | Stage::Known => {}
             Stage::Shown => tracing::info!("this server uses the cluster's new keys"),
-            Stage::Alone => tracing::info!("the cluster's old keys are good for nothing here from now on"),
+            Stage::Alone => tracing::info!("this server no longer accepts the cluster's old keys"),
         }
         Ok(())
     }
 
-    /// Asks the servers, one after the other, and does as it is told. Whether there may be more.
+    /// Requests the next rotation step from each server in turn, and takes it. Returns whether another may
+    /// follow.
     async fn ask(&self, config: &ClusterConfig) -> Result<bool, AppError> {
         let mut last = nobody();
         for (server, address) in self.servers(config) {
@@ -174,7 +180,7 @@ impl Renewal {
             match asked.await {
                 Ok(Collected { offer: Some(offer), .. }) => {
                     self.identity.take_keys(&self.data, offer)?;
-                    tracing::info!("the cluster's new keys have come from {server}");
+                    tracing::info!("received the cluster's new keys from {server}");
                     return Ok(true);
                 }
                 Ok(Collected { stage: Some(stage), .. }) => return self.go_on(stage).map(|()| true),
@@ -185,7 +191,7 @@ impl Renewal {
         Err(last)
     }
 
-    /// Where servers answer, this one last: it may be the only one.
+    /// The servers' endpoints. This server comes last, and is included because it may be the only one.
     fn servers(&self, config: &ClusterConfig) -> Vec<(ServerName, SocketAddr)> {
         let me = self.identity.server();
         let servers = config.servers.iter().filter(|(_, server)| server.role.runs_groups());
@@ -199,7 +205,7 @@ impl Renewal {
         all
     }
 
-    /// Asks one of them.
+    /// Calls one server.
     async fn reach<T>(
         &self,
         server: &ServerName,
@@ -219,5 +225,5 @@ impl Renewal {
 }
 
 fn nobody() -> AppError {
-    AppError::Unreachable("there is no server that could be asked".to_owned())
+    AppError::Unreachable("there is no server to ask".to_owned())
 }

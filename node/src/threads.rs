@@ -1,15 +1,15 @@
-//! The node's threads, by what may wait for what.
+//! The node's runtimes, in order of priority.
 //!
-//! | runtime | priority | what runs on it |
+//! | runtime | priority | work |
 //! |---|---|---|
-//! | `sync` | real time, where permitted | beats, leases, the guard's renewals |
-//! | `sync-monitor` | the same | what looks whether `sync` and the groups move |
-//! | `registry` | far ahead of ordinary programs | Raft, and the calls between servers |
-//! | `work` | ahead of ordinary programs | groups, resources, the leader's decisions |
-//! | `looks` | ahead of ordinary programs | monitors, and what has helpers look for them |
+//! | `sync` | real time, where permitted | heartbeats, leases, the guard's renewals |
+//! | `sync-monitor` | the same | liveness checks of `sync` and the groups |
+//! | `registry` | far above ordinary programs | Raft, and the calls between servers |
+//! | `work` | above ordinary programs | groups, resources, the leader's decisions |
+//! | `looks` | above ordinary programs | monitors, and the pool of probe helpers |
 //! | `faces` | ordinary | gRPC for operators: forecasts, configurations, status |
 //!
-//! So a lease ends over no amount of the node's own work: what is above never waits for what is below.
+//! A runtime never waits for one below it, so the node's own load cannot make a lease expire.
 
 use std::{
     io,
@@ -25,9 +25,9 @@ use tokio::{
 
 /// Raft, its log and the calls between servers.
 const REGISTRY: usize = 4;
-/// Operators wait for each other rather than let a service wait.
+/// Kept small, so that operators' requests queue instead of delaying services.
 const FACES: usize = 2;
-/// Starting a program keeps a thread until the program is there.
+/// Spawning a program blocks a thread until it has started.
 const WORK_AT_LEAST: usize = 4;
 
 /// The node's runtimes.
@@ -38,25 +38,25 @@ pub struct Runtimes {
     faces: Runtime,
     sync: Handle,
     sync_monitor: Handle,
-    /// Dropped, they end the threads of these two.
+    /// Dropping these stops the two single-threaded runtimes.
     _until: [oneshot::Sender<()>; 2],
 }
 
-/// Where the parts of a node run that are not on the registry's threads.
+/// Handles to the runtimes other than the registry's.
 #[derive(Clone, Debug)]
 pub struct Places {
-    /// Beats and leases.
+    /// Heartbeats and leases.
     pub sync: Handle,
-    /// What watches those.
+    /// The liveness checks of `sync`.
     pub sync_monitor: Handle,
-    /// What may take its time.
+    /// Work that may be slow.
     pub work: Handle,
-    /// What operators ask for.
+    /// Operators' requests.
     pub faces: Handle,
 }
 
 impl Places {
-    /// As the actors know them, with the thread that has helpers look.
+    /// The handles for the actors, with the runtime of the probes.
     #[must_use]
     pub fn of_actors(&self, looks: Handle) -> Threads {
         Threads {
@@ -69,10 +69,10 @@ impl Places {
 }
 
 impl Runtimes {
-    /// Starts them.
+    /// Starts the runtimes.
     ///
     /// # Errors
-    /// When there are no threads to be had.
+    /// When threads cannot be created.
     pub fn start() -> io::Result<Self> {
         let cores = available_parallelism().map_or(1, usize::from);
         let (sync, until) = single("sync")?;
@@ -87,7 +87,7 @@ impl Runtimes {
         })
     }
 
-    /// Runs a node until it has ended.
+    /// Runs a node until it stops.
     pub fn run<F: Future>(self, node: impl FnOnce(Places) -> F) -> F::Output {
         let places = Places {
             sync: self.sync.clone(),
@@ -96,14 +96,14 @@ impl Runtimes {
             faces: self.faces.handle().clone(),
         };
         let ended = self.registry.block_on(node(places));
-        // Nobody waits for the rest of a forecast.
+        // Do not wait for a running forecast.
         self.faces.shutdown_background();
         self.work.shutdown_background();
         ended
     }
 }
 
-/// `as_it_starts` asks for a priority, as far as permitted.
+/// `as_it_starts` raises each thread's priority, where permitted.
 fn pool(name: &str, threads: usize, as_it_starts: fn()) -> io::Result<Runtime> {
     Builder::new_multi_thread()
         .worker_threads(threads)
@@ -113,8 +113,8 @@ fn pool(name: &str, threads: usize, as_it_starts: fn()) -> io::Result<Runtime> {
         .build()
 }
 
-/// One thread of its own. It may have real-time priority, because it computes little and shares no lock
-/// on which anybody spins (the store's threads do).
+/// A single-threaded runtime. Real-time priority is safe here: it computes little, and shares no lock on
+/// which another thread spins (the store's threads do).
 fn single(name: &'static str) -> io::Result<(Handle, oneshot::Sender<()>)> {
     let runtime = Builder::new_current_thread().enable_all().build()?;
     let handle = runtime.handle().clone();

@@ -1,5 +1,4 @@
-//! Where everything meets: builds ports and tree, serves, and ends in order. The only file that
-//! knows all the parts.
+//! The node's composition root: builds the ports and the actor tree, serves, and shuts down in order.
 
 use std::{
     collections::BTreeMap,
@@ -54,47 +53,47 @@ use crate::{
     witness::WitnessError,
 };
 
-/// Between two looks at a new address that could not be listened at.
+/// The retry interval for binding a new address.
 const BIND_AGAIN: Duration = Duration::from_secs(5);
-/// A server that ends has so long for answers that are on their way.
+/// How long a stopping node waits for replies in flight.
 const ANSWERED_WITHIN: Duration = Duration::from_millis(500);
 
-/// Why a node does not run.
+/// Why a node failed.
 #[derive(Debug, thiserror::Error)]
 pub enum NodeError {
     /// Not started by a guard, or the guard is gone.
     #[error(transparent)]
     Guard(#[from] guard::GuardError),
-    /// The identity is missing, damaged or somebody else's.
+    /// The identity is missing, corrupt or another server's.
     #[error("{code}: {0}; {remedy}", code = .0.code(), remedy = .0.remedy())]
     Identity(#[from] crate::identity::IdentityError),
-    /// The data folder lacks what the first start needs.
+    /// The bootstrap file is missing or corrupt.
     #[error(
-        "{0} is missing or damaged ({1}); run `tasuki cluster init` or `tasuki cluster join` for this data folder"
+        "{0} is missing or damaged ({1}); run `tasuki cluster init` or `tasuki cluster join` for this data directory"
     )]
     Bootstrap(PathBuf, String),
-    /// The configuration has this server as a witness.
+    /// This member is configured as a witness.
     #[error("{code}: {0}; {remedy}", code = .0.code(), remedy = .0.remedy())]
     Witness(#[from] WitnessError),
     /// The local registry is damaged, for example.
     #[error("{code}: {0}; {remedy}", code = .0.code(), remedy = .0.remedy())]
     Local(#[from] LocalError),
-    /// This server is no member any more, for example.
+    /// This server is no longer a member, for example.
     #[error("{code}: {0}; {remedy}", code = .0.code(), remedy = .0.remedy())]
     Profile(#[from] ProfileError),
-    /// It is held back at a level that is none.
+    /// `TASUKI_HOLD_LEVEL` is invalid.
     #[error("{0}")]
     Level(String),
-    /// The cluster is being recovered with what this server has.
+    /// A recovery on this server is unfinished.
     #[error("{code}: {0}; {remedy}", code = .0.code(), remedy = .0.remedy())]
     Recovery(#[from] RecoverError),
     /// A port is in use, for example.
     #[error(transparent)]
     Serve(#[from] ServeError),
     /// A part of the tree did not start.
-    #[error("the node does not start: {0}")]
+    #[error("the node failed to start: {0}")]
     Tree(String),
-    /// The system refused something.
+    /// A system call failed.
     #[error("{0}: {1}")]
     System(&'static str, std::io::Error),
 }
@@ -106,14 +105,14 @@ pub fn run(data: &Path, run: &Path) -> ExitCode {
         eprintln!("{error}");
         return ExitCode::FAILURE;
     }
-    // The synchronisation service shares this process: it must be scheduled when others are busy.
+    // The synchronisation service shares this process, and must not wait for paging.
     let locked = scheduling::keep_touched_memory();
-    // This thread runs what the registry's threads run.
+    // This thread does the same work as the registry's threads, so it gets their priority.
     scheduling::thread_in_time();
     let runtimes = match Runtimes::start() {
         Ok(runtimes) => runtimes,
         Err(error) => {
-            eprintln!("the node has no threads: {error}");
+            eprintln!("cannot create the node's threads: {error}");
             return ExitCode::FAILURE;
         }
     };
@@ -129,7 +128,7 @@ pub fn run(data: &Path, run: &Path) -> ExitCode {
     }
 }
 
-/// Each part begins where it is to run: what it starts stays there.
+/// Each component is created inside its runtime, so that the tasks that it spawns run there.
 async fn serve(data: &Path, run: &Path, places: Places) -> Result<(), NodeError> {
     let guard = on(&places.sync, SystemGuard::connect).map(Arc::new)?;
     if recover::is_unfinished(data) {
@@ -139,7 +138,8 @@ async fn serve(data: &Path, run: &Path, places: Places) -> Result<(), NodeError>
     let bootstrap = load_bootstrap(data)?;
     let mut config = bootstrap.config().clone();
     refuse_witness(&config, &identity)?;
-    // Before the first packet to a peer. A machine that holds a lease is the original, and has no time to lose.
+    // Check for a clone before sending to any peer. A machine that holds a lease is the original, and must
+    // not be delayed.
     if guard.lease_end().is_none() {
         tokio::select! {
             () = clones::stay_out_if_clone(identity.server(), own_addresses(&config, &identity)) => {}
@@ -154,9 +154,10 @@ async fn serve(data: &Path, run: &Path, places: Places) -> Result<(), NodeError>
 
     let incarnation = next_incarnation(data)?;
     let clock = Arc::new(SystemClock::new().map_err(|e| NodeError::System("the clock", e))?);
-    let layout = Layout::open(data, run).map_err(|e| NodeError::System("the run folder", e))?;
+    let layout = Layout::open(data, run).map_err(|e| NodeError::System("the run directory", e))?;
     let jobs = crate::edge::system::jobs::SystemJobs::start(&layout, clock.boot_id(), timing.guard_budget);
-    let prober = SystemProber::start(&layout).map_err(|e| NodeError::System("looks", e))?;
+    let prober =
+        SystemProber::start(&layout).map_err(|e| NodeError::System("the health check helpers", e))?;
     let cuts = Cuts::from_environment();
     cuts.set_configured(&config);
     let volumes = on(&places.work, || SystemVolumes::start(&identity, &timing, cuts.clone(), &layout))
@@ -217,8 +218,8 @@ async fn serve(data: &Path, run: &Path, places: Places) -> Result<(), NodeError>
     agent.disks().connect(identity.server().clone(), node.mirrors());
     volumes.follow(node.watch());
     identity.follow(node.watch());
-    // From here on an empty store in this place is a lost one (R23).
-    fs::write(&made, b"").map_err(|e| NodeError::System("the data folder", e))?;
+    // From here on, an empty store means that its data was lost (R23).
+    fs::write(&made, b"").map_err(|e| NodeError::System("the data directory", e))?;
 
     let fleet = Arc::new(PeerFleet::new(identity.clone()));
     let app = App::new(Arc::new(node.clone()), fleet, Arc::new(identity.clone()), data.to_owned())
@@ -239,12 +240,12 @@ async fn serve(data: &Path, run: &Path, places: Places) -> Result<(), NodeError>
     match LocalRoles::of_this_server() {
         Ok(roles) if roles.is_empty() => {}
         Ok(roles) => {
-            // Beside the run folder, which only root may enter: `/run/tasuki.sock`.
+            // Next to the run directory, which only root may enter: `/run/tasuki.sock`.
             let place = run.with_extension("sock");
             drop(places.faces.spawn(let_users_in(place, roles, faces.clone(), shutdown.clone())));
         }
-        // Its users wait for who corrects it; what runs here does not.
-        Err(why) => tracing::error!("{why}; nobody but root may call here"),
+        // An invalid setting locks out local users, but must not stop the services.
+        Err(why) => tracing::error!("{why}; only root has local access"),
     }
     let port = Port {
         identity: identity.clone(),
@@ -278,12 +279,12 @@ async fn serve(data: &Path, run: &Path, places: Places) -> Result<(), NodeError>
             node.left().await;
         }
         () = node.left() => {}
-        _ = &mut ended => return Err(NodeError::Tree("the actor tree has ended".into())),
+        _ = &mut ended => return Err(NodeError::Tree("the actor tree has stopped".into())),
         served = &mut tcp => return Err(served.map_or_else(
             |error| NodeError::Tree(error.to_string()),
-            |served| served.map_or_else(NodeError::Serve, |()| NodeError::Tree("the listener has ended".into())),
+            |served| served.map_or_else(NodeError::Serve, |()| NodeError::Tree("the listener has stopped".into())),
         )),
-        served = &mut uds => return Err(NodeError::Tree(format!("the local socket has ended: {served:?}"))),
+        served = &mut uds => return Err(NodeError::Tree(format!("the local socket has closed: {served:?}"))),
     }
     shutdown.cancel();
     follow.abort();
@@ -291,12 +292,12 @@ async fn serve(data: &Path, run: &Path, places: Places) -> Result<(), NodeError>
     backups.abort();
     keys.abort();
     moved.abort();
-    // Whoever has asked this server to stop is told that it does. Who follows something is not waited for.
+    // Let the reply to a stop request go out, but do not wait for streams.
     let _who_is_not_told_by_then_sees_it = timeout(ANSWERED_WITHIN, join(tcp, uds)).await;
     Ok(())
 }
 
-/// Leads this server's clock to that of another one, where it is told to.
+/// Starts slewing this server's clock towards another's, if that is enabled.
 fn with_clock(app: App, faces: &Handle, shutdown: &CancellationToken) -> App {
     match following::is_asked_for() {
         Ok(false) => app,
@@ -307,13 +308,13 @@ fn with_clock(app: App, faces: &Handle, shutdown: &CancellationToken) -> App {
             app
         }
         Err(why) => {
-            tracing::error!("{why}; this server's clock is not led");
+            tracing::error!("{why}; this server's clock is not adjusted");
             app
         }
     }
 }
 
-/// Begins the web manager, unless this server is to have none.
+/// Starts the web manager, unless it is disabled on this server.
 fn with_web_manager(
     app: App,
     identity: &Identity,
@@ -321,8 +322,8 @@ fn with_web_manager(
     faces: &Handle,
     shutdown: &CancellationToken,
 ) -> App {
-    // Its users wait for who corrects it; what runs here does not.
-    let without = |why: &dyn Display| tracing::error!("{why}; there is no web manager here");
+    // An invalid setting disables the web manager, but must not stop the services.
+    let without = |why: &dyn Display| tracing::error!("{why}; the web manager is disabled on this server");
     let settings = match WebSettings::of_this_server() {
         Ok(Some(settings)) => settings,
         Ok(None) => return app,
@@ -351,17 +352,17 @@ fn with_web_manager(
 
 async fn let_users_in(place: PathBuf, roles: LocalRoles, faces: Routes, shutdown: CancellationToken) {
     if let Err(error) = serve_users(&place, roles, faces, shutdown).await {
-        tracing::error!("{error}; nobody but root may call here");
+        tracing::error!("{error}; only root has local access");
     }
 }
 
-/// Makes something where it is to run.
+/// Runs `make` in the context of a runtime.
 fn on<T>(place: &Handle, make: impl FnOnce() -> T) -> T {
     let _here = place.enter();
     make()
 }
 
-/// What answers at this server's port.
+/// The services on this server's TCP port.
 #[derive(Clone)]
 struct Port {
     identity: Identity,
@@ -385,7 +386,7 @@ fn refuse_witness(config: &ClusterConfig, identity: &Identity) -> Result<(), Wit
     Err(WitnessError::OtherRole { name, cluster, server: false })
 }
 
-/// The folder of the journal of decisions, which `tasuki replay --offline` reads too.
+/// The directory of the decision journal, which `tasuki replay --offline` also reads.
 #[must_use]
 pub fn journal_of(data: &Path) -> PathBuf {
     data.join("journal")
@@ -412,7 +413,7 @@ fn sockets(config: &ClusterConfig, own: &BTreeMap<NetworkName, IpAddr>) -> Vec<S
     sockets
 }
 
-/// What goes by the cluster's times.
+/// The components that depend on the cluster's timeouts.
 struct Timed {
     guard: Arc<SystemGuard>,
     agent: Arc<SystemAgent>,
@@ -427,8 +428,8 @@ impl Timed {
     }
 }
 
-/// Follows the configuration in the registry: times and addresses take effect, and the next start
-/// begins with it.
+/// Follows the configuration in the registry: applies timeouts and addresses, and saves it for the next
+/// start.
 async fn follow_config(
     data: PathBuf,
     mut bootstrap: Bootstrap,
@@ -454,7 +455,7 @@ async fn follow_config(
             continue;
         }
         seen = version;
-        // What was adopted at the start holds until the registry here has caught up with it.
+        // The profile adopted at start-up applies until the local registry copy has caught up with it.
         if node.context().newer_profile(&now).is_some() {
             continue;
         }
@@ -466,13 +467,13 @@ async fn follow_config(
             Bootstrap::Join { config: old, .. } => *old = config,
         }
         if let Err(error) = bootstrap.save(&data) {
-            tracing::warn!(%error, "the configuration was not kept for the next start");
+            tracing::warn!(%error, "cannot save the configuration for the next start");
         }
     }
 }
 
-/// Listens at every new address or port of this server as soon as the registry has it. The old ones
-/// stay open until the node ends: whoever has not heard of the change yet finds this server there.
+/// Listens on each new address or port of this server as soon as the registry has it. The old ones stay open
+/// until the node stops, for peers that have not seen the change yet.
 async fn follow_addresses(node: NodeHandle, identity: Identity, mut open: Vec<SocketAddr>, port: Port) {
     let mut registry = node.watch();
     let mut retry = tokio::time::interval(BIND_AGAIN);
@@ -492,7 +493,7 @@ async fn follow_addresses(node: NodeHandle, identity: Identity, mut open: Vec<So
             }
             match bind_tcp(&[socket]) {
                 Ok(listeners) => {
-                    tracing::info!("listening at {socket} too, as the configuration says now");
+                    tracing::info!("also listening on {socket}, from the new configuration");
                     open.push(socket);
                     let serving = port.clone().serve(listeners);
                     tokio::spawn(async move {

@@ -1,4 +1,5 @@
-//! The outside. Every face translates; decisions are made elsewhere.
+//! Adapters to the outside world: gRPC, the web manager, peers and the operating system. They translate, and
+//! make no decisions.
 
 pub mod grpc;
 pub mod names;

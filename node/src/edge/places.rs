@@ -1,6 +1,6 @@
-//! Places for connections. Anybody who reaches the port can connect, and some calls need no certificate: so
-//! strangers have places of their own. When they need more, the one who has been there longest goes, first of
-//! the address that holds the most. Servers of the cluster always find a place.
+//! Connection limits. Anyone who reaches the port can connect, and some calls need no certificate, so
+//! unauthenticated connections have their own quota. When it is full, the oldest connection of the address
+//! with the most is closed. Member servers are never limited.
 
 use std::{
     cmp::Reverse,
@@ -27,22 +27,22 @@ use tonic::{
 
 use crate::identity::{Caller, vouched_for};
 
-/// After a connection could not be accepted: without descriptors every attempt fails at once.
+/// The pause after a failed accept. Without free descriptors, every attempt would fail at once.
 const REST: Duration = Duration::from_millis(100);
-/// How often the log says so.
+/// The minimum interval between log lines about it.
 const SAID_EVERY: Duration = Duration::from_secs(60);
 
-/// How much room there is.
+/// The connection limits.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Room {
-    /// Connections of those who have not shown a certificate of the cluster, or not called yet.
+    /// Connections without a certificate of the cluster, or without a call so far.
     pub strangers: usize,
-    /// Connections of people and programs with a certificate.
+    /// Connections of clients with a certificate.
     pub people: usize,
-    /// Whoever connects calls within this time.
+    /// A new connection must make its first call within this time.
     pub first_call: Duration,
-    /// After this time, and up to a sixth more, whoever calls connects anew, with a certificate that is looked at again.
-    /// What was asked before is answered.
+    /// The maximum connection age, plus up to a sixth of jitter. The client then reconnects, and its
+    /// certificate is checked again. Calls in progress complete.
     pub stay: Duration,
 }
 
@@ -57,7 +57,7 @@ impl Default for Room {
     }
 }
 
-/// Whose place it is.
+/// The class of a connection's peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Standing {
     Stranger,
@@ -75,7 +75,7 @@ impl Room {
     }
 }
 
-/// What came of accepting a connection: at once, or after a while if it failed.
+/// Passes on the result of an accept, after a pause if it failed.
 pub(super) async fn rested<T>(accepted: io::Result<T>) -> io::Result<T> {
     if accepted.is_err() {
         sleep(REST).await;
@@ -83,10 +83,10 @@ pub(super) async fn rested<T>(accepted: io::Result<T>) -> io::Result<T> {
     accepted
 }
 
-/// From where to where a connection goes.
+/// A connection's remote and local address.
 pub(super) type Way = (SocketAddr, SocketAddr);
 
-/// Those that are taken, of all listeners together.
+/// The connection slots of all listeners.
 #[derive(Clone, Debug)]
 pub(super) struct Places {
     room: Room,
@@ -95,7 +95,7 @@ pub(super) struct Places {
 
 #[derive(Debug, Default)]
 struct Taken {
-    /// How many there have ever been.
+    /// The number of connections accepted so far.
     count: u64,
     all: BTreeMap<Way, Place>,
 }
@@ -117,7 +117,7 @@ impl Place {
 }
 
 impl Taken {
-    /// Who has to go when there are more of a standing than `room`; never the one who has just come.
+    /// The connection to evict when a class exceeds `room`; never the one that has just arrived.
     fn too_many(&self, standing: Standing, room: usize, came: u64) -> Option<Way> {
         let alike = || self.all.iter().filter(|(_, place)| place.standing == standing);
         if alike().count() <= room {
@@ -130,7 +130,7 @@ impl Taken {
         first.map(|(way, _)| *way)
     }
 
-    /// Leaves so many of a standing.
+    /// Evicts one connection if a class exceeds `room`.
     fn keep(&mut self, standing: Standing, room: usize, came: u64) {
         if let Some(place) = self.too_many(standing, room, came).and_then(|way| self.all.remove(&way)) {
             place.given_up.cancel();
@@ -147,7 +147,7 @@ impl Places {
         self.taken.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Those who connect, each with a place. A connection that cannot be accepted is no end of the others.
+    /// Accepts connections and gives each a slot. A failed accept does not end the stream.
     pub(super) fn guests(
         &self,
         incoming: impl Stream<Item = io::Result<TcpStream>> + Unpin,
@@ -157,7 +157,7 @@ impl Places {
             let places = places.clone();
             async move {
                 loop {
-                    // One that is over already has no addresses.
+                    // A connection that is already closed has no addresses.
                     let error = match incoming.next().await? {
                         Ok(stream) => match (stream.peer_addr(), stream.local_addr()) {
                             (Ok(from), Ok(to)) => {
@@ -169,7 +169,7 @@ impl Places {
                         Err(error) => error,
                     };
                     if said.is_none_or(|at| at.elapsed() >= SAID_EVERY) {
-                        tracing::warn!(%error, "a connection could not be accepted; strangers have to go for others");
+                        tracing::warn!(%error, "a connection could not be accepted; closing unauthenticated connections to make room");
                         said = Some(Instant::now());
                     }
                     places.make_room();
@@ -179,18 +179,18 @@ impl Places {
         })
     }
 
-    /// How long the next connection may stay: they do not all end at once.
+    /// The maximum age of the next connection, with jitter so that they do not all end at once.
     pub(super) fn stays(&self) -> Duration {
         self.room.stay.mul_f32(1.0 + rand::random::<f32>() / 6.0)
     }
 
-    /// How many connections there have ever been.
+    /// The number of connections accepted so far.
     #[cfg(test)]
     pub(super) fn count(&self) -> u64 {
         self.taken().count
     }
 
-    /// A place for a connection that has just been accepted.
+    /// Assigns a slot to a new connection.
     pub(super) fn take(&self, way: Way) -> Seat {
         let mut taken = self.taken();
         taken.count += 1;
@@ -201,12 +201,12 @@ impl Places {
         Seat { places: self.clone(), way, place }
     }
 
-    /// The system has no descriptor left: one stranger less is one more for somebody else.
+    /// Frees a descriptor by evicting one unauthenticated connection.
     fn make_room(&self) {
         self.taken().keep(Standing::Stranger, 0, 0);
     }
 
-    /// Somebody has called over a connection with these extensions.
+    /// Classifies a connection by the request extensions of a call on it.
     pub(super) fn called(&self, extensions: &Extensions) {
         let below_tls = extensions.get::<TlsConnectInfo<TcpConnectInfo>>().map(TlsConnectInfo::get_ref);
         let Some(info) = below_tls.or_else(|| extensions.get::<TcpConnectInfo>()) else { return };
@@ -227,7 +227,7 @@ impl Places {
     }
 }
 
-/// When a connection has to go: its place is needed, or nobody calls.
+/// Resolves when a connection is evicted, or makes no call in time.
 async fn over(place: Place, first_call: Duration) {
     let silent = async {
         if timeout(first_call, place.has_called.cancelled()).await.is_ok() {
@@ -240,15 +240,15 @@ async fn over(place: Place, first_call: Duration) {
     }
 }
 
-/// A connection with a place.
+/// A connection with a slot.
 pub(super) struct Guest {
     stream: TcpStream,
-    /// `None` once it is over.
+    /// `None` once the connection was aborted.
     over: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
     seat: Seat,
 }
 
-/// A place that is taken; given back when it is dropped.
+/// Holds a slot, and releases it when dropped.
 pub(super) struct Seat {
     places: Places,
     way: Way,
@@ -256,7 +256,7 @@ pub(super) struct Seat {
 }
 
 impl Seat {
-    /// Resolves when it has been given back.
+    /// Resolves when the slot is released.
     pub(super) fn free_again(&self) -> impl Future<Output = ()> + use<> {
         self.place.free_again.clone().cancelled_owned()
     }
@@ -266,7 +266,7 @@ impl Drop for Seat {
     fn drop(&mut self) {
         self.place.free_again.cancel();
         let mut taken = self.places.taken();
-        // The same way may be another connection's already.
+        // A new connection may already be using the same addresses.
         if taken.all.get(&self.way).is_some_and(|place| place.number == self.place.number) {
             taken.all.remove(&self.way);
         }
@@ -279,12 +279,12 @@ impl Guest {
         Self { stream, over: Some(over), seat }
     }
 
-    /// Resolves when it is over.
+    /// Resolves when the connection is dropped.
     pub(super) fn gone(&self) -> impl Future<Output = ()> + use<> {
         self.seat.free_again()
     }
 
-    /// Its stream, as long as it has its place.
+    /// The stream, or an error once the connection has lost its slot.
     fn stays(&mut self, context: &mut Context<'_>) -> io::Result<Pin<&mut TcpStream>> {
         if self.over.as_mut().is_none_or(|over| over.as_mut().poll(context).is_ready()) {
             self.over = None;
@@ -372,7 +372,7 @@ mod tests {
     #[test]
     fn whoever_holds_the_most_loses_the_oldest() {
         let mut taken = Taken::default();
-        // (who, standing) in the order in which they came.
+        // (host, class) in order of arrival.
         let come = [(1, 's'), (2, 's'), (2, 's'), (3, 'p'), (3, 'p'), (3, 'p'), (4, 'm'), (2, 's')];
         for (host, standing) in come {
             taken.count += 1;
@@ -408,7 +408,7 @@ mod tests {
         assert!((2..=11).contains(&tries), "{tries}");
     }
 
-    /// A port with room for three strangers, where only health is asked for.
+    /// A port that serves only the health service, with three slots for unauthenticated connections.
     struct Port {
         _data: tempfile::TempDir,
         identity: Identity,
@@ -469,7 +469,7 @@ mod tests {
         HealthClient::new(channel.clone()).check(HealthCheckRequest::default()).await.unwrap();
     }
 
-    /// Until the other side has closed it.
+    /// Waits until the peer closes the stream.
     async fn closed(mut stream: TcpStream) {
         let mut rest = Vec::new();
         let _reset_is_closed_too =
@@ -478,7 +478,7 @@ mod tests {
 
     #[tokio::test]
     async fn strangers_take_no_place_of_a_server() {
-        // Nobody goes because of his silence.
+        // The first-call timeout is too long to interfere.
         let port = Port::open(Duration::from_secs(3600));
         let server = port.connect(port.identity.client_tls(&"kiki".into())).await;
         ask(&server).await;
@@ -495,7 +495,7 @@ mod tests {
         for stream in strangers.drain(..17) {
             closed(stream).await;
         }
-        // One that comes now finds a place, and the first still has its own.
+        // A new server gets a slot, and the first keeps its own.
         let another = port.connect(port.identity.client_tls(&"kiki".into())).await;
         ask(&another).await;
         ask(&server).await;
@@ -535,7 +535,7 @@ mod tests {
         while port.places.taken().count < 5 {
             let asked = HealthClient::new(channel.clone()).check(HealthCheckRequest::default()).await;
             if let Err(status) = asked {
-                // Nothing is lost: it did not go out, and may be asked again.
+                // The call was not sent, so it is safe to retry.
                 assert!(was_not_sent(&status), "{status:?}");
                 again += 1;
                 ask(&channel).await;
@@ -544,7 +544,7 @@ mod tests {
             sleep(Duration::from_millis(1)).await;
         }
         println!("{calls} calls over {} connections, {again} once more", port.places.taken().count);
-        // What somebody follows goes on where it began.
+        // A stream continues on its original connection.
         port.health.set_service_status("", ServingStatus::NotServing).await;
         let then = timeout(Duration::from_secs(20), followed.message()).await.unwrap().unwrap().unwrap();
         assert_ne!(then, first);

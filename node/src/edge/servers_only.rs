@@ -1,28 +1,28 @@
-//! What only servers of the cluster may call. Who calls is looked at before a word of the request is read:
-//! some of these messages are large.
+//! Restricts calls to member servers. The caller is checked before the request body is read, because some of
+//! these messages are large.
 
 use tasuki_core::ids::{Lineage, ServerName};
 use tonic::{Extensions, Request, Status, service::Interceptor};
 
 use crate::identity::{Caller, IdentityError, caller_of};
 
-/// Lets the servers of one registry pass.
+/// An interceptor that admits the servers of one cluster ID.
 #[derive(Clone, Debug)]
 pub struct ServersOnly {
     lineage: Lineage,
 }
 
 impl ServersOnly {
-    /// Those of this registry (R24).
+    /// Admits the servers with this cluster ID (R24).
     #[must_use]
     pub fn new(lineage: Lineage) -> Self {
         Self { lineage }
     }
 
-    /// Which server calls.
+    /// The calling server.
     ///
     /// # Errors
-    /// Why everybody else may not.
+    /// When the caller is not a member server.
     pub fn server(&self, extensions: &Extensions) -> Result<ServerName, Status> {
         let refused = match caller_of(extensions, &self.lineage) {
             Ok(Caller::Server(server)) => return Ok(server),
@@ -34,7 +34,7 @@ impl ServersOnly {
     }
 }
 
-/// What a server is told that may not call.
+/// The gRPC status for a refused caller.
 pub fn refuse(error: &IdentityError) -> Status {
     let text = format!("{error} ({})", error.code());
     match error {

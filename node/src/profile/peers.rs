@@ -1,4 +1,4 @@
-//! Asks the other servers for their profile, at the addresses where they were last.
+//! Fetches the other servers' profiles from their last known addresses.
 
 use std::{net::SocketAddr, time::Duration};
 
@@ -9,23 +9,23 @@ use tasuki_proto::v1::{ShowProfileRequest, profile_client::ProfileClient};
 use super::{GIVEN_UP, ProfileError, SignedProfile};
 use crate::{app::AppError, identity::Identity};
 
-/// A start waits no longer than this: a guard that has restarted its node counts on it.
+/// Bounds the delay at start-up. A guard that has restarted its node relies on this.
 const PATIENCE: Duration = Duration::from_millis(500);
-/// And once somebody has answered, no longer than this for the others.
+/// How long to wait for the other servers after the first reply.
 const AFTER_THE_FIRST: Duration = Duration::from_millis(100);
 
-/// The servers that answer as members of the same cluster.
+/// The servers that respond as members of the same cluster.
 ///
 /// # Errors
-/// When one of them belongs to the cluster as it was recovered without this server.
+/// When one of them reports that the cluster was recovered without this server.
 pub async fn who_answers(identity: &Identity, config: &ClusterConfig) -> Result<Vec<String>, ProfileError> {
     Ok(ask(identity, config).await?.into_iter().map(|(_, from)| from).collect())
 }
 
-/// The valid profiles of those who answer, each with who that was.
+/// The valid profiles of the servers that respond, each with its source.
 ///
 /// # Errors
-/// When one of them belongs to the cluster as it was recovered without this server.
+/// When one of them reports that the cluster was recovered without this server.
 pub(super) async fn ask(
     identity: &Identity,
     config: &ClusterConfig,
@@ -54,7 +54,7 @@ pub(super) async fn ask(
             Err(AppError::Coded { code, message, remedy, .. }) if code == GIVEN_UP => {
                 return Err(ProfileError::GivenUp { from, why: message, remedy });
             }
-            Err(why) => tracing::debug!("{from} was not asked for its profile: {why}"),
+            Err(why) => tracing::debug!("cannot fetch the profile from {from}: {why}"),
         }
     }
     Ok(answers)

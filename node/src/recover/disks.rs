@@ -1,4 +1,4 @@
-//! This server's copies of mirrored disks: how they stand, and their way into the new lineage. Waits for the disk.
+//! Inspects this server's replicas of mirrored disks, and migrates them to the new cluster ID. Blocking I/O.
 
 use std::{
     collections::BTreeMap,
@@ -15,18 +15,17 @@ use tasuki_core::{
 };
 use tasuki_storage::volume::{AreaError, FileArea, Management, Owner};
 
-/// A copy, and what becomes of it.
+/// A replica to migrate.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Disk {
-    /// Of which disk.
     pub volume: VolumeName,
-    /// Its management area.
+    /// Its metadata area.
     pub metadata: PathBuf,
-    /// The generation that begins with it, if the disk goes on from here.
+    /// The new generation, if the disk continues from this replica.
     pub generation: Option<Generation>,
 }
 
-/// The management areas of the disks of which a server keeps a copy.
+/// The metadata areas of a server's replicas.
 pub fn places(state: &State, me: &ServerName) -> BTreeMap<VolumeName, PathBuf> {
     let configs = state.groups.values().filter_map(|group| Some(&group.config.as_ref()?.value));
     let groups: Vec<_> = configs.filter(|group| group.servers.contains(me)).collect();
@@ -40,7 +39,7 @@ pub fn places(state: &State, me: &ServerName) -> BTreeMap<VolumeName, PathBuf> {
     state.volumes.keys().filter_map(|volume| Some((volume.clone(), place(volume)?))).collect()
 }
 
-/// What a management area says of its copy.
+/// Reads a replica's state from its metadata area.
 pub fn look(volume: &VolumeName, metadata: &Path, lineage: &Lineage, me: &ServerName) -> Left {
     let owner = Owner { lineage: lineage.clone(), volume: volume.clone(), server: me.clone() };
     match open(metadata, &owner) {
@@ -50,7 +49,7 @@ pub fn look(volume: &VolumeName, metadata: &Path, lineage: &Lineage, me: &Server
 }
 
 fn open(metadata: &Path, owner: &Owner) -> Result<Management, String> {
-    // Opening one would make it.
+    // Opening a missing area would create it.
     if !metadata.exists() {
         return Err(format!("there is no {}", metadata.display()));
     }
@@ -58,11 +57,10 @@ fn open(metadata: &Path, owner: &Owner) -> Result<Management, String> {
     opened.map_err(|error| error.to_string())
 }
 
-/// Takes a copy along: its superblock names the new lineage, and the generation that begins with it. One that has
-/// gone already stays as it is.
+/// Writes the new cluster ID, and any new generation, to a replica's superblock. Idempotent.
 ///
 /// # Errors
-/// When its management area cannot be read or written.
+/// When its metadata area cannot be read or written.
 pub fn take_along(disk: &Disk, me: &ServerName, from: &Lineage, to: &Lineage) -> Result<(), AreaError> {
     let area = Arc::new(FileArea::management(&disk.metadata)?);
     if Management::owner_of(&*area)?.is_some_and(|owner| owner.lineage == *to) {

@@ -1,4 +1,4 @@
-//! Why a cluster is not recovered, each with its code and remedy.
+//! Errors of a forced recovery, with their codes and remedies.
 
 use std::path::PathBuf;
 
@@ -9,33 +9,30 @@ use tasuki_core::{
 
 use crate::app::{AppError, error::Exit};
 
-/// A recovery that is refused, and has changed nothing.
+/// A refused recovery. Nothing has been changed.
 #[derive(Debug, thiserror::Error)]
 pub enum RecoverError {
-    /// The guard has the data folder.
-    #[error("Tasuki runs on this server, and only a stopped one can be recovered")]
+    /// The guard has locked the data directory.
+    #[error("Tasuki is running on this server; stop it before a recovery")]
     Runs,
-    /// Somebody who is to be given up is there.
-    #[error("not everybody is lost: {0} answers")]
+    /// A server that would be abandoned still responds.
+    #[error("not all other servers are lost: {0} answers")]
     Answers(String),
     /// No other server has ever joined, or all were removed.
-    #[error("{0} is the only server that has joined: it needs nobody else, and nothing is to be recovered")]
+    #[error(
+        "{0} is the only server that has joined: it needs no other server, so there is nothing to recover"
+    )]
     Alone(ServerName),
-    /// Nobody has said that the others are off.
-    #[error("nobody has said that exactly these are switched off: {}", names(lost))]
+    /// The operator has not confirmed that the other servers are powered off.
+    #[error("confirm that exactly these servers are powered off: {}", names(lost))]
     NotSaid {
-        /// Who is given up.
+        /// The servers that would be abandoned.
         lost: Vec<ServerName>,
     },
     /// The areas of a disk cannot be read.
-    #[error("the copy of disk {disk} on this server cannot be used: {why}")]
-    Disk {
-        /// Which.
-        disk: VolumeName,
-        /// Why not.
-        why: String,
-    },
-    /// A recovery has begun, and not ended.
+    #[error("the replica of disk {disk} on this server cannot be used: {why}")]
+    Disk { disk: VolumeName, why: String },
+    /// An earlier recovery was interrupted.
     #[error("{} holds a recovery that was interrupted", .0.display())]
     Unfinished(PathBuf),
     /// Epochs and fencing tokens continue from the clock, which is evidently wrong.
@@ -43,7 +40,7 @@ pub enum RecoverError {
     Clock(ClockFault),
 }
 
-/// Names as one types them.
+/// A comma-separated list, as on the command line.
 pub(super) fn names(all: &[ServerName]) -> String {
     all.iter().map(ServerName::as_str).collect::<Vec<_>>().join(",")
 }
@@ -63,7 +60,6 @@ impl RecoverError {
         }
     }
 
-    /// What to do about it.
     #[must_use]
     pub fn remedy(&self) -> String {
         match self {
@@ -73,19 +69,17 @@ impl RecoverError {
                     .into()
             }
             Self::Answers(_) => {
-                "with a quorum everything starts by itself; without one, stop Tasuki there, and \
-                                 let that server join anew afterwards"
+                "with a quorum, no recovery is needed; otherwise stop Tasuki on that server, and join it again afterwards"
                     .into()
             }
             Self::NotSaid { lost } => format!(
-                "switch them off, make sure that they stay off, then say so: --lost-are-off {}",
+                "power them off, make sure that they stay off, then confirm with --lost-are-off {}",
                 names(lost)
             ),
             Self::Disk { disk, .. } => format!(
-                "make its areas available and repeat; if its data is lost, say --accept-loss {disk}, and the disk \
-                 is made anew"
+                "make its areas available and repeat; if its data is lost, add --accept-loss {disk} to recreate the disk"
             ),
-            Self::Unfinished(_) => "repeat `tasuki cluster recover`: it goes on where it was".into(),
+            Self::Unfinished(_) => "repeat `tasuki cluster recover`: it resumes where it stopped".into(),
             Self::Alone(_) => "start it: `systemctl enable --now tasuki`".into(),
             Self::Clock(_) => {
                 "set the clock; if it is right, pass --epochs-above with a number above every fencing \

@@ -1,5 +1,5 @@
-//! A backup of the registry in the place of this server's own: for one that lost its data folder when all others did,
-//! or whose registry cannot be read.
+//! Recovery from a registry backup, for when all servers have lost their data directories or this server's
+//! registry is unreadable.
 
 use std::{fs, net::SocketAddr, path::Path, time::Duration};
 
@@ -18,11 +18,12 @@ use crate::{
     identity::{Identity, IdentityError, create_cluster},
 };
 
-/// How long a server is given to answer.
+/// The connection timeout for each server.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// Takes a backup for what is left, and asks whether anybody is there. A server that has no identity any more has to
-/// say which one it was. It gets a new authority, which lets nobody of the old cluster in.
+/// Uses a backup as the surviving state, and checks whether any server still responds. A server without an
+/// identity must be named in `server`. It gets a new certificate authority, which rejects all members of the
+/// old cluster.
 ///
 /// # Errors
 /// When the backup is not for this server, or a file cannot be written.
@@ -47,27 +48,29 @@ pub async fn look_into(data: &Path, backup: Backup, server: Option<ServerName>) 
     Ok(Found { by_backup: true, ..Found::with(data, identity, origin.lineage, registry, answers) })
 }
 
-/// Epochs of another history say nothing about those that this server has seen.
+/// Requires the same cluster ID: epochs from another history do not bound those that this server has seen.
 fn same(identity: Identity, origin: &Origin, server: Option<ServerName>) -> Result<Identity, AppError> {
     let me = identity.server();
     if server.is_some_and(|server| server != *me) {
-        return Err(AppError::Invalid(format!("this is server {me}: leave --server out")));
+        return Err(AppError::Invalid(format!("this is server {me}: omit --server")));
     }
     if *identity.lineage() != origin.lineage {
         return Err(AppError::Invalid(format!(
-            "the backup is of another cluster, or from before a recovery, and {me} is a member of cluster {} still; \
-             with an empty data folder it can begin with this backup",
+            "the backup is of another cluster, or from before a recovery, and {me} is still a member of cluster {}; it needs an empty data directory to start from this backup",
             identity.cluster()
         )));
     }
     Ok(identity)
 }
 
-/// The authority of a new cluster. Its files are written with everything else, once that is decided.
+/// Creates a new certificate authority in memory. Its files are written later, with the rest of the recovery.
 fn founder(data: &Path, config: &ClusterConfig, server: Option<ServerName>) -> Result<Identity, AppError> {
     let servers = || config.servers.keys().map(ServerName::as_str).collect::<Vec<_>>().join(", ");
     let server = server.ok_or_else(|| {
-        AppError::Invalid(format!("say with --server which one of the backup this is: {}", servers()))
+        AppError::Invalid(format!(
+            "specify with --server which of the backup's servers this is: {}",
+            servers()
+        ))
     })?;
     let Some(entry) = config.servers.get(&server) else {
         return Err(AppError::NotFound { kind: Kind::Server, name: format!("{server} in the backup") });
@@ -81,7 +84,7 @@ fn founder(data: &Path, config: &ClusterConfig, server: Option<ServerName>) -> R
     Ok(made)
 }
 
-/// Whatever listens where a server of the cluster did, this one included, is taken for one that still runs.
+/// Any listener on a server's address and port, this server's included, counts as a running server.
 async fn who_listens(config: &ClusterConfig) -> Vec<String> {
     let port = config.settings.port;
     let places = config.runners().into_iter().flat_map(|(name, server)| {

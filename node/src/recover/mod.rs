@@ -1,14 +1,14 @@
-//! One server is left, and the others never come back: it goes on alone with what it has (R24, R35).
+//! Forced recovery: the last surviving server continues alone with the state that it has (R24, R35).
 //!
-//! 1. [`look`] reads what is left, and changes nothing; [`Found::plan`] says what would follow.
-//! 2. [`Found::prepare`] makes a new identity and a new registry in a folder of their own, `recovery`. Until its last
-//!    write the old ones are in force.
-//! 3. [`finish`] puts them in place. It may be interrupted and repeated; no node starts meanwhile.
+//! 1. [`look`] reads the surviving state without changing it, and [`Found::plan`] shows the outcome.
+//! 2. [`Found::prepare`] creates a new identity and registry in the staging directory `recovery`. The old
+//!    ones stay in force until its last write.
+//! 3. [`finish`] moves them into place. It can be interrupted and repeated; no node starts meanwhile.
 //!
-//! Nobody can prove that the others are off. An operator says so, by their names.
+//! Tasuki cannot prove that the other servers are powered off. The operator confirms it by naming them.
 //!
-//! With a backup of the registry ([`look_into`]) a server does the same that has nothing left, or no registry that
-//! can be read.
+//! A server that has no data left, or an unreadable registry, recovers from a registry backup
+//! ([`look_into`]).
 
 mod disks;
 mod error;
@@ -51,15 +51,15 @@ use crate::{
     profile::{SignedProfile, who_answers},
 };
 
-/// Nobody else may start or recover this server meanwhile.
+/// Prevents a concurrent start or recovery of this server.
 #[derive(Debug)]
 pub struct Lock(#[expect(dead_code, reason = "held until it is dropped")] File);
 
 impl Lock {
-    /// Takes the place of the guard.
+    /// Takes the guard's lock.
     ///
     /// # Errors
-    /// When that runs.
+    /// When the guard is running.
     pub fn take(data: &Path) -> Result<Self, AppError> {
         let place = data.join("guard.lock");
         let opened = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(&place);
@@ -69,13 +69,13 @@ impl Lock {
     }
 }
 
-/// What a server has left.
+/// The state that survives on a server.
 pub struct Found {
     data: PathBuf,
     identity: Identity,
-    /// The lineage that ends.
+    /// The old cluster ID.
     from: Lineage,
-    /// The registry is that of a backup.
+    /// The registry comes from a backup.
     by_backup: bool,
     registry: LeftOver,
     places: BTreeMap<VolumeName, PathBuf>,
@@ -85,10 +85,10 @@ pub struct Found {
     has_bound: bool,
 }
 
-/// Reads what a server has left of its cluster, and asks whether any other server of it answers.
+/// Reads a server's surviving state, and checks whether any other server responds.
 ///
 /// # Errors
-/// When there is nothing to go on with.
+/// When there is no usable state.
 pub async fn look(data: &Path) -> Result<Found, AppError> {
     let identity = Identity::load(data)?;
     let (me, lineage) = (identity.server(), identity.lineage());
@@ -98,7 +98,7 @@ pub async fn look(data: &Path) -> Result<Found, AppError> {
     let registry = registry::left_over(&data.join("registry"), &options).map_err(|error| store(&error))?;
     let config = registry.state.config().filter(|config| config.servers.contains_key(me));
     let config = config.ok_or_else(|| {
-        AppError::Failed("this server's registry has no configuration in which it is".to_owned())
+        AppError::Failed("this server's registry has no configuration that includes it".to_owned())
     })?;
     let answers = who_answers(&identity, &config).await?;
     let from = lineage.clone();
@@ -137,7 +137,7 @@ impl Found {
         Ok(())
     }
 
-    /// What would follow, with the disks that go on by an operator's word.
+    /// The outcome of a recovery. `by_word` lists the disks for which the operator accepts data loss.
     ///
     /// # Errors
     /// When there is no such disk, or the clock is evidently wrong.
@@ -148,18 +148,19 @@ impl Found {
             let known: Vec<&str> = standings.keys().map(VolumeName::as_str).collect();
             let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
             return Err(AppError::Invalid(format!(
-                "there is no mirrored disk {unknown} in this registry; there is {known}"
+                "there is no mirrored disk {unknown} in this registry; known disks: {known}"
             )));
         }
         let plan = plan::of(&self.registry, &self.identity, standings, by_word, self.answers.clone());
         Ok(Plan { by_backup: self.by_backup, ..plan })
     }
 
-    /// Prepares it all, and says what is still to be done. `off`: the servers that an operator has said to be off.
+    /// Stages the recovery, and returns the remaining work. `off` lists the servers that the operator has
+    /// confirmed as powered off.
     ///
     /// # Errors
-    /// When that are not exactly those that are given up, one of them answers, a disk cannot be used, or nothing can
-    /// be written. The old registry is in force then.
+    /// When `off` is not exactly the set of abandoned servers, one of them responds, a disk is unusable, or a
+    /// write fails. The old registry then stays in force.
     pub fn prepare(
         self,
         off: &BTreeSet<ServerName>,
@@ -183,13 +184,14 @@ impl Found {
 
         let stage = place::stage(&self.data);
         if stage.exists() {
-            // Of one that never got ready.
+            // Left by an attempt that did not finish staging.
             fs::remove_dir_all(&stage).map_err(|error| file(&stage, error))?;
         }
         fs::create_dir(&stage).map_err(|error| file(&stage, error))?;
         let addresses = addresses_of(&state, &me);
         let last = match next_incarnation(&self.data) {
-            // It has lost that with everything else, and all whom it could be confused with are of the old lineage.
+            // The counter was lost too. Every earlier incarnation has the old cluster ID, so none can be
+            // confused with this one.
             Err(IdentityError::Missing { .. }) if self.by_backup => Incarnation::default(),
             counted => counted?,
         };
@@ -227,7 +229,7 @@ impl Found {
         Ok(order)
     }
 
-    /// The servers that are given up.
+    /// The servers that the recovery abandons.
     #[must_use]
     pub fn lost(&self) -> BTreeSet<ServerName> {
         self.registry.state.others(self.identity.server())
@@ -253,7 +255,7 @@ impl Found {
     }
 }
 
-/// A store's error has its code in its text.
+/// Converts a store error, whose text begins with its code.
 fn store(error: &StoreError) -> AppError {
     if matches!(error, StoreError::InUse { .. }) {
         return RecoverError::Runs.into();

@@ -1,5 +1,5 @@
-//! The last part of a recovery: what was prepared takes the place of the old. Each step may have been taken before,
-//! so that an interrupted recovery goes on when it is repeated.
+//! The commit phase of a recovery: replaces the old files with the staged ones. Every step is idempotent, so
+//! an interrupted recovery can be repeated.
 
 use std::{
     fs, io,
@@ -17,58 +17,56 @@ use crate::{
     local_registry::{LocalRegistry, write_whole},
 };
 
-/// Where a recovery is prepared, in the data folder.
+/// The staging directory, in the data directory.
 const STAGE: &str = "recovery";
-/// Written there last: from then on there is no way back.
+/// Written last; this is the commit point.
 const ORDER: &str = "order.json";
-/// What changes its place. The identity comes last: without one no node starts.
+/// The files to replace. The identity comes last, because no node starts without one.
 const PARTS: [&str; 5] = ["registry", "registry.made", "profile.json", "bootstrap.json", "identity"];
 
-/// What is to be done with what was prepared.
+/// The remaining work of a staged recovery.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Order {
-    /// Of which cluster.
     pub cluster: String,
-    /// The server that is left.
+    /// The surviving server.
     pub server: ServerName,
-    /// The lineage that ends.
+    /// The old cluster ID.
     pub from: Lineage,
-    /// The lineage that begins.
+    /// The new cluster ID.
     pub to: Lineage,
-    /// The copies of mirrored disks that come along.
+    /// The replicas to migrate.
     pub disks: Vec<Disk>,
     /// The voting files.
     pub votes: Vec<PathBuf>,
 }
 
-/// What a recovery has left.
+/// The result of a recovery.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Recovered {
-    /// Of which cluster.
     pub cluster: String,
     /// The only member.
     pub server: ServerName,
-    /// Its lineage.
+    /// The new cluster ID.
     pub lineage: Lineage,
     /// Where the old registry and identity are.
     pub kept: PathBuf,
-    /// Voting files that were not made anew, and why.
+    /// Voting files that could not be recreated, and why.
     pub votes_missing: Vec<String>,
 }
 
-/// Where a recovery is prepared.
+/// The staging directory.
 #[must_use]
 pub fn stage(data: &Path) -> PathBuf {
     data.join(STAGE)
 }
 
-/// Whether a recovery was interrupted when there was no way back any more.
+/// Whether a recovery was interrupted after its commit point.
 #[must_use]
 pub fn is_unfinished(data: &Path) -> bool {
     stage(data).join(ORDER).exists()
 }
 
-/// What an interrupted recovery has still to do.
+/// The remaining work of an interrupted recovery.
 ///
 /// # Errors
 /// When that cannot be read.
@@ -81,7 +79,7 @@ pub fn unfinished(data: &Path) -> Result<Option<Order>, AppError> {
     }
 }
 
-/// Everything is prepared.
+/// Commits the staged recovery.
 ///
 /// # Errors
 /// When that cannot be written.
@@ -91,10 +89,10 @@ pub fn ready(data: &Path, order: &Order) -> Result<(), AppError> {
     write_whole(&place, &json).map_err(|error| file(&place, error))
 }
 
-/// Puts what was prepared in its place.
+/// Moves the staged files into place.
 ///
 /// # Errors
-/// When a file or a disk cannot be written; repeated, it goes on from there.
+/// When a file or a disk cannot be written. Calling it again resumes the work.
 pub fn finish(data: &Path, order: &Order) -> Result<Recovered, AppError> {
     for disk in &order.disks {
         take_along(disk, &order.server, &order.from, &order.to)
@@ -135,7 +133,7 @@ pub fn finish(data: &Path, order: &Order) -> Result<Recovered, AppError> {
     })
 }
 
-/// Makes a voting file anew: what stands in it is of the old registry, and whoever still has it open is told so.
+/// Recreates a voting file. The old one is retired first, so that a server that still has it open notices.
 fn vote(path: &Path, order: &Order) -> Result<(), String> {
     let said = |error: tasuki_storage::votes::VoteError| error.to_string();
     match examine(path).map_err(said)? {

@@ -1,4 +1,4 @@
-//! What a recovery would do, before it does it.
+//! The dry run of a recovery.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,21 +19,20 @@ use crate::identity::Identity;
 /// What a recovery would do.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Plan {
-    /// Of which cluster.
     pub cluster: String,
-    /// The server that is left.
+    /// The surviving server.
     pub server: ServerName,
-    /// It goes on with a backup of the registry.
+    /// The registry comes from a backup.
     pub by_backup: bool,
     /// The last change that it knows.
     pub revision: Revision,
-    /// When it heard of the registry last.
+    /// The time of the last registry entry that it has.
     pub last_entry: WallTime,
-    /// The servers that are given up.
+    /// The servers that would be abandoned.
     pub given_up: Vec<ServerName>,
-    /// The witnesses, which have to join anew too.
+    /// The witnesses, which must also join again.
     pub witnesses: Vec<ServerName>,
-    /// Servers that answer all the same.
+    /// Servers that still respond.
     pub answer: Vec<String>,
     /// What becomes of each group.
     pub groups: Vec<GroupPlan>,
@@ -44,9 +43,7 @@ pub struct Plan {
 /// What becomes of a group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct GroupPlan {
-    /// Which.
     pub group: GroupName,
-    /// What.
     #[serde(flatten)]
     pub outcome: Outcome,
 }
@@ -55,18 +52,16 @@ pub struct GroupPlan {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "outcome", rename_all = "snake_case")]
 pub enum Outcome {
-    /// It starts.
     Starts,
-    /// It was not wanted, and is not now.
+    /// Its desired state is offline, or it is disabled.
     StaysOffline,
     /// It may not run on this server.
     Elsewhere {
-        /// Where it may.
+        /// The servers on which it may run.
         servers: Vec<ServerName>,
     },
-    /// A disk of it does not go on from here.
+    /// One of its disks cannot continue from this server's replica.
     WaitsForDisk {
-        /// Which.
         disk: VolumeName,
     },
 }
@@ -74,14 +69,13 @@ pub enum Outcome {
 /// What becomes of a mirrored disk.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct DiskPlan {
-    /// Which.
     pub disk: VolumeName,
-    /// How the copy here stands.
+    /// The state of the local replica.
     #[serde(flatten)]
     pub standing: Standing,
-    /// Whether the disk goes on from it.
+    /// The disk continues from this replica.
     pub goes_on: bool,
-    /// Whether it does by an operator's word only.
+    /// It does so only because the operator accepts data loss.
     pub accepted: bool,
 }
 
@@ -120,7 +114,7 @@ pub(super) fn of(
     }
 }
 
-/// `None`: it was being taken out, and goes with the old registry.
+/// `None` for a group that was being removed; it is dropped with the old registry.
 fn outcome(entry: &GroupEntry, me: &ServerName, disks: &[DiskPlan]) -> Option<Outcome> {
     let config = &entry.config.as_ref()?.value;
     if entry.target.value == Target::Offline || !config.enabled {

@@ -237,7 +237,7 @@ async fn an_old_copy_waits_until_its_disk_is_named() {
     let plan = found.plan(&BTreeSet::new()).unwrap();
     assert_eq!(plan.groups[0].outcome, Outcome::WaitsForDisk { disk: "disk".into() });
     let other = BTreeSet::from(["dsik".into()]);
-    assert!(found.plan(&other).unwrap_err().to_string().contains("there is disk"));
+    assert!(found.plan(&other).unwrap_err().to_string().contains("known disks: disk"));
     let by_word = BTreeSet::from([VolumeName::from("disk")]);
     assert_eq!(found.plan(&by_word).unwrap().groups[0].outcome, Outcome::Starts);
     let order = found.prepare(&lost(), by_word, author()).unwrap();

@@ -1,4 +1,4 @@
-//! Why a witness does not do it.
+//! Errors of a witness, with their codes and remedies.
 
 use std::{io, path::PathBuf};
 
@@ -10,89 +10,66 @@ use crate::{
     identity::IdentityError,
 };
 
-/// What goes wrong at a witness.
 #[derive(Debug, thiserror::Error)]
 pub enum WitnessError {
     /// R24: a record, or a call, of another registry.
-    #[error("this witness serves lineage {ours}; what was asked belongs to {theirs}")]
-    OtherLineage {
-        /// The witness's.
-        ours: Lineage,
-        /// The other.
-        theirs: Lineage,
-    },
-    /// R17: a record that cannot be read is not a blank one.
+    #[error("this witness serves cluster ID {ours}; the request or record belongs to {theirs}")]
+    OtherLineage { ours: Lineage, theirs: Lineage },
+    /// R17: an unreadable record must not count as blank.
     #[error("{}: the tie-break record is damaged: {why}", place.display())]
-    Damaged {
-        /// The file.
-        place: PathBuf,
-        /// What is wrong with it.
-        why: String,
-    },
-    /// Another process serves this folder.
+    Damaged { place: PathBuf, why: String },
+    /// Another process serves this directory.
     #[error("another witness process serves {}", .0.display())]
     Running(PathBuf),
-    /// A member that is no witness.
+    /// The member has the other type: server or witness.
     #[error("{name} is {} in the configuration of cluster {cluster}", if *.server { "a server, not a witness," } else { "a witness, not a server," })]
     OtherRole {
-        /// Who.
         name: String,
-        /// Of which cluster.
         cluster: String,
         /// It is a server.
         server: bool,
     },
     /// This process is a witness of that cluster already.
-    #[error("{} serves cluster {cluster} already, as {name}", folder.display())]
+    #[error("{} already serves cluster {cluster}, as {name}", folder.display())]
     Member {
-        /// The witness's folder.
+        /// The witness's directory.
         folder: PathBuf,
-        /// The cluster.
         cluster: String,
-        /// As whom.
         name: String,
     },
     /// No such cluster here.
-    #[error("{} serves no cluster called {cluster}", folder.display())]
+    #[error("{} serves no cluster named {cluster}", folder.display())]
     NoCluster {
-        /// The witness's folder.
+        /// The witness's directory.
         folder: PathBuf,
-        /// The cluster.
         cluster: String,
     },
     /// A file that cannot be read or written.
     #[error("{}: {source}", place.display())]
     Files {
-        /// The file or folder.
+        /// The file or directory.
         place: PathBuf,
-        /// The system's word for it.
         source: io::Error,
     },
-    /// A record that would go back.
-    #[error("the tie-break record has number {have} and does not go back to {wanted}")]
+    /// The record's number would decrease.
+    #[error("the tie-break record has number {have} and cannot be rolled back to {wanted}")]
     Backwards {
-        /// What it has.
+        /// The current number.
         have: u64,
-        /// What was asked for.
+        /// The requested number.
         wanted: u64,
     },
-    /// The folder is a server's.
-    #[error("{} is the data folder of a server", .0.display())]
+    /// The directory belongs to a server.
+    #[error("{} is the data directory of a server", .0.display())]
     ServersFolder(PathBuf),
-    /// The identity.
     #[error(transparent)]
     Identity(#[from] IdentityError),
     /// A port in use, for example.
     #[error(transparent)]
     Serve(#[from] ServeError),
-    /// The part that votes did not start.
-    #[error("the witness of cluster {cluster} does not start: {why}")]
-    Tree {
-        /// The cluster.
-        cluster: String,
-        /// What happened.
-        why: String,
-    },
+    /// The voter's actors failed to start.
+    #[error("the witness of cluster {cluster} failed to start: {why}")]
+    Tree { cluster: String, why: String },
 }
 
 impl WitnessError {
@@ -116,43 +93,44 @@ impl WitnessError {
         }
     }
 
-    /// What to do.
     #[must_use]
     pub fn remedy(&self) -> String {
         match self {
             Self::OtherLineage { .. } => {
-                "join the witness to the cluster that is meant: `tasuki cluster token --server NAME` there, \
+                "join the witness to the intended cluster: `tasuki cluster token --server NAME` there, \
                  then `tasuki witness join` here"
                     .into()
             }
             Self::Damaged { place, .. } => format!(
-                "keep {} for inquiry; with both servers up, `tasuki witness leave` and join anew: the leader \
+                "keep {} for analysis; with both servers up, run `tasuki witness leave` and join again: the leader \
                  writes a new record",
                 place.display()
             ),
-            Self::Running(_) => "one process serves all clusters of a folder; end the other one first".into(),
+            Self::Running(_) => {
+                "one process serves all clusters in a directory; stop the other process first".into()
+            }
             Self::OtherRole { server: true, .. } => {
                 "use `tasuki cluster join` for a server, or make it a [[witness]] in the configuration".into()
             }
             Self::OtherRole { .. } => "use `tasuki witness join` and `tasuki witness`".into(),
             Self::Member { cluster, .. } => {
-                format!("nothing to do; to join anew, `tasuki witness leave {cluster}` first")
+                format!("nothing to do; to join again, run `tasuki witness leave {cluster}` first")
             }
             Self::NoCluster { .. } => "`tasuki witness list` shows the clusters".into(),
-            Self::Files { .. } => "make the folder readable and writable, with free space".into(),
+            Self::Files { .. } => "make the directory readable and writable, with free space".into(),
             Self::Backwards { .. } => {
                 "the caller's store is older than the record: let it catch up with the other server".into()
             }
             Self::ServersFolder(_) => {
-                "give the witness a folder of its own by --data, best on another machine".into()
+                "give the witness its own directory with --data, preferably on another machine".into()
             }
             Self::Identity(error) => error.remedy(),
             Self::Serve(_) => "the message says what to change".into(),
-            Self::Tree { .. } => "the message says what is missing; the witness tries again by itself".into(),
+            Self::Tree { .. } => "the message says what is missing; the witness retries automatically".into(),
         }
     }
 
-    /// A failure at a file or folder.
+    /// Wraps an I/O error with its path.
     pub(super) fn files(place: impl Into<PathBuf>) -> impl FnOnce(io::Error) -> Self {
         let place = place.into();
         move |source| Self::Files { place, source }

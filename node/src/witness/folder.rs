@@ -1,14 +1,14 @@
-//! The folder of a witness: a folder for each cluster, each like a server's data folder.
+//! A witness's directory. It has one subdirectory for each cluster, laid out like a server's data directory.
 //!
 //! ```text
-//! DIR/lock                     held by the process that serves them
-//! DIR/<cluster>/identity/      who the witness is there
-//! DIR/<cluster>/bootstrap.json the configuration at its joining, or later
+//! DIR/lock                     held by the witness process
+//! DIR/<cluster>/identity/      the witness's identity in that cluster
+//! DIR/<cluster>/bootstrap.json the configuration at the join, or a later one
 //! DIR/<cluster>/registry/      a voter's store
 //! DIR/<cluster>/tie_break.record
 //! ```
 //!
-//! What begins with a dot is being made or taken away.
+//! Names that begin with a dot are being created or removed.
 
 use std::{
     fs::{self, File, OpenOptions},
@@ -31,45 +31,41 @@ use crate::{
     identity::{Identity, Token, identity_folder},
 };
 
-/// Where witnesses are kept when nothing else is said.
+/// The default directory.
 pub const DEFAULT_FOLDER: &str = "/var/lib/tasuki-witness";
 
-/// The folder of a witness.
+/// A witness's directory.
 #[derive(Clone, Debug)]
 pub struct WitnessFolder(PathBuf);
 
-/// One cluster that is served.
+/// The witness's membership in one cluster.
 #[derive(Clone, Debug)]
 pub struct Membership {
-    /// Its folder.
     pub folder: PathBuf,
-    /// Who the witness is there.
     pub identity: Identity,
-    /// What it starts with.
     pub bootstrap: Bootstrap,
 }
 
 impl Membership {
-    /// Reads it.
+    /// Loads a membership from its directory.
     ///
     /// # Errors
-    /// A folder that is damaged, or of which others may read the keys.
+    /// When the directory is corrupt, or other users can read its keys.
     pub fn load(folder: &Path) -> Result<Self, WitnessError> {
         let identity = Identity::load(folder)?;
         let place = Bootstrap::path(folder);
-        let missing = || io::Error::new(io::ErrorKind::NotFound, "there is none; leave and join anew");
+        let missing = || io::Error::new(io::ErrorKind::NotFound, "there is none; leave and join again");
         let bootstrap = Bootstrap::load(folder).and_then(|found| found.ok_or_else(missing));
         let bootstrap = bootstrap.map_err(WitnessError::files(place))?;
         Ok(Self { folder: folder.to_owned(), identity, bootstrap })
     }
 
-    /// The witness in the configuration.
+    /// The witness's entry in the configuration.
     #[must_use]
     pub fn config(&self) -> Option<&ServerConfig> {
         self.bootstrap.config().servers.get(self.identity.server())
     }
 
-    /// What it does there.
     #[must_use]
     pub fn role(&self) -> Role {
         self.config().map_or_else(Role::default, |config| config.role)
@@ -91,10 +87,10 @@ impl Membership {
 }
 
 impl WitnessFolder {
-    /// The folder, which need not be there yet.
+    /// The directory need not exist yet.
     ///
     /// # Errors
-    /// When it is the data folder of a server.
+    /// When it is a server's data directory.
     pub fn new(place: &Path) -> Result<Self, WitnessError> {
         if identity_folder(place).exists() {
             return Err(WitnessError::ServersFolder(place.to_owned()));
@@ -102,13 +98,12 @@ impl WitnessFolder {
         Ok(Self(place.to_owned()))
     }
 
-    /// Where it is.
     #[must_use]
     pub fn place(&self) -> &Path {
         &self.0
     }
 
-    /// The folders of the clusters, by name. None when there is no folder.
+    /// The clusters' directories, by name. Empty if the witness's directory does not exist.
     ///
     /// # Errors
     /// When it cannot be read.
@@ -130,10 +125,10 @@ impl WitnessFolder {
         Ok(found)
     }
 
-    /// Refuses a second membership of the cluster that issued a token.
+    /// Refuses a second membership in the cluster that issued a token.
     ///
     /// # Errors
-    /// Names the one that there is.
+    /// When there is one already.
     pub fn is_new(&self, token: &Token) -> Result<(), WitnessError> {
         for folder in self.clusters()? {
             let Ok(identity) = Identity::load(&folder) else { continue };
@@ -148,14 +143,14 @@ impl WitnessFolder {
         Ok(())
     }
 
-    /// A folder for a membership that is being made, with the key of an earlier attempt with this token.
+    /// A staging directory for a join. It keeps the key of an earlier attempt with the same token.
     ///
     /// # Errors
-    /// When it cannot be made.
+    /// When it cannot be created.
     pub fn begin(&self, token: &Token) -> Result<PathBuf, WitnessError> {
         let place = self.0.join(format!(".joining-{}", token.id));
         if Identity::load(&place).is_ok() {
-            // It was let in, and ended before this was a membership: it begins anew (R23).
+            // An earlier attempt was admitted but not completed: start again with a new identity (R23).
             fs::remove_dir_all(&place).map_err(WitnessError::files(&place))?;
         }
         let made = make_private(&self.0).and_then(|()| make_private(&place));
@@ -163,14 +158,14 @@ impl WitnessFolder {
         Ok(place)
     }
 
-    /// The membership is whole: from now on it is served, by whoever the folder of the witness belongs
-    /// to. Root makes memberships, and the service that runs them need not be root.
+    /// Completes a membership, and gives it to the owner of the witness's directory: root runs the join, but
+    /// the service may run as another user.
     ///
     /// # Errors
-    /// When the folder cannot be given away or renamed.
+    /// When the directory's owner or name cannot be changed.
     pub fn finish(&self, begun: &Path, cluster: &str, lineage: &Lineage) -> Result<PathBuf, WitnessError> {
         let short = self.0.join(cluster);
-        // Another cluster may be called the same.
+        // Another cluster may have the same name.
         let place = if short.exists() { self.0.join(format!("{cluster}-{lineage}")) } else { short };
         let done = fs::metadata(&self.0)
             .and_then(|owner| give(begun, owner.uid(), owner.gid()))
@@ -180,7 +175,7 @@ impl WitnessFolder {
         Ok(place)
     }
 
-    /// The folder of a cluster, by its name or that of its folder.
+    /// Finds a cluster's directory by the cluster's name or its own.
     ///
     /// # Errors
     /// When there is none.
@@ -193,7 +188,7 @@ impl WitnessFolder {
         self.clusters()?.into_iter().find(named).ok_or_else(missing)
     }
 
-    /// Takes a membership away with everything in it. A process that serves it ends that by itself.
+    /// Deletes a membership and its files. A running witness process stops serving it automatically.
     ///
     /// # Errors
     /// When it cannot be removed.
@@ -206,10 +201,10 @@ impl WitnessFolder {
         removed.map_err(WitnessError::files(folder))
     }
 
-    /// Keeps every other process from serving this folder, for as long as the answer lives.
+    /// Locks the directory against other processes until the result is dropped.
     ///
     /// # Errors
-    /// When another one serves it, or the folder cannot be written.
+    /// When another process holds the lock, or the directory cannot be written.
     pub fn lock(&self) -> Result<Flock<File>, WitnessError> {
         let place = self.0.join("lock");
         let opened = make_private(&self.0)
@@ -228,7 +223,7 @@ impl WitnessFolder {
     }
 }
 
-/// Makes a folder and all in it somebody's; what is theirs already is not touched.
+/// Changes ownership recursively, skipping files that already have it.
 fn give(place: &Path, uid: u32, gid: u32) -> io::Result<()> {
     let now = fs::symlink_metadata(place)?;
     if now.is_dir() {

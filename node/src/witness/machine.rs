@@ -1,5 +1,5 @@
-//! What a witness lacks of a server. Its tree has no actor that would ask for any of it; whoever
-//! asks nevertheless is refused.
+//! Stubs for the ports that a witness lacks. None of its actors uses them, and any attempt to run something
+//! is refused.
 
 use std::{collections::BTreeSet, path::Path};
 

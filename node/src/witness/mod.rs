@@ -1,14 +1,15 @@
-//! `tasuki witness`: one process that is a witness of several clusters. No guard, no groups.
+//! `tasuki witness`: one process that acts as a witness (quorum device) for several clusters. It has no guard
+//! and runs no groups.
 //!
-//! A *voter* is a Raft voter with a synced log. A *register* keeps the tie-break record of two
-//! servers, and has no vote.
+//! A *voter* is a Raft voter with a durable log. A *register* stores the tie-break record of two servers, and
+//! has no vote.
 //!
-//! | module | what |
+//! | module | content |
 //! |---|---|
-//! | `folder` | a folder for each cluster; the lock |
-//! | `record` | the record of one cluster, on the disk |
-//! | `register`, `voter` | one cluster served, by its kind |
-//! | `machine` | what a voter lacks of a server: guard, resources, looks |
+//! | `folder` | a directory for each cluster; the lock |
+//! | `record` | one cluster's tie-break record on disk |
+//! | `register`, `voter` | serve one cluster in that role |
+//! | `machine` | stubs for a server's guard, resources and probes |
 
 mod error;
 mod folder;
@@ -37,32 +38,32 @@ pub use self::{
     record::RecordFile,
 };
 
-/// How often the folder is looked at for clusters that came or went.
+/// How often the directory is scanned for added or removed clusters.
 const LOOK: Duration = Duration::from_secs(1);
-/// Before a cluster that could not be served is tried again: at first, and at most.
+/// The initial and maximum retry delay for a cluster that failed.
 const AGAIN: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(10));
-/// What is being served has so long to end.
+/// The shutdown timeout.
 const END_WITHIN: Duration = Duration::from_secs(5);
-/// Threads of the runtime: a witness does little, for many.
+/// The runtime's threads. A witness has little work, even for many clusters.
 const WORKERS: usize = 2;
 
 /// Why the service of one cluster ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum End {
-    /// It was asked to.
+    /// It was stopped.
     Asked,
-    /// Its place in the configuration has changed: it begins anew.
+    /// Its entry in the configuration has changed, so it restarts.
     Changed,
 }
 
-/// Serves every cluster of the folder until a signal says so.
+/// Serves every cluster in the directory until SIGTERM or SIGINT.
 #[must_use]
 pub fn run(folder: &WitnessFolder) -> ExitCode {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(WORKERS).enable_all().build();
     let runtime = match runtime {
         Ok(runtime) => runtime,
         Err(error) => {
-            eprintln!("the runtime does not start: {error}");
+            eprintln!("the runtime failed to start: {error}");
             return ExitCode::FAILURE;
         }
     };
@@ -102,18 +103,18 @@ async fn serve(folder: &WitnessFolder) -> Result<(), WitnessError> {
         }
     }
     follow(&mut served, Vec::new()).await;
-    tracing::info!("the witness has ended");
+    tracing::info!("the witness has stopped");
     Ok(())
 }
 
-/// Ends what is not there any more, and begins what is new.
+/// Stops serving removed clusters, and starts serving new ones.
 async fn follow(served: &mut BTreeMap<PathBuf, Served>, clusters: Vec<PathBuf>) {
     let gone: Vec<PathBuf> = served.keys().filter(|known| !clusters.contains(known)).cloned().collect();
     let gone: Vec<Served> = gone.iter().filter_map(|cluster| served.remove(cluster)).collect();
     gone.iter().for_each(|one| one.stop.cancel());
     for one in gone {
         if tokio::time::timeout(END_WITHIN, one.task).await.is_err() {
-            tracing::warn!("the service of a cluster does not end in time");
+            tracing::warn!("timed out while stopping the service of a cluster");
         }
     }
     for cluster in clusters {
@@ -125,7 +126,7 @@ async fn follow(served: &mut BTreeMap<PathBuf, Served>, clusters: Vec<PathBuf>) 
     }
 }
 
-/// One cluster, begun again whenever it ends by itself: the others must not suffer from it.
+/// Serves one cluster and restarts it after a failure, without affecting the others.
 async fn keep_serving(folder: PathBuf, stop: CancellationToken) {
     let mut pause = AGAIN.0;
     while !stop.is_cancelled() {

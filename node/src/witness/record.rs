@@ -1,8 +1,8 @@
-//! The tie-break record of one cluster, in a plain file: what is answered is on the disk.
+//! One cluster's tie-break record, in a plain file. A value is durable before it is returned.
 //!
-//! Three lines: what it is, the record as JSON, and the checksum of the two. A swap writes a new
-//! file beside it, syncs it, puts it in the place of the old one and syncs the folder. A file that
-//! is damaged is refused: it is never taken for "there is none" (R17).
+//! The file has three lines: a header, the record as JSON, and a checksum of both. A swap writes a new file,
+//! syncs it, renames it over the old one and syncs the directory. A corrupt file is an error, and never
+//! counts as a missing record (R17).
 
 use std::{
     fs::{self, File, OpenOptions},
@@ -20,34 +20,34 @@ use super::WitnessError;
 const HEAD: &str = "tasuki tie-break record 1";
 const FILE: &str = "tie_break.record";
 
-/// The record of one cluster. Whoever opens it must be alone with its folder.
+/// One cluster's record. The caller must have exclusive use of the directory.
 #[derive(Debug)]
 pub struct RecordFile {
     place: PathBuf,
     lineage: Lineage,
-    /// What is known to be on the disk; nothing, after a swap that failed half-way.
+    /// The cached value on disk; unknown after a failed swap.
     known: Mutex<Option<Option<Record>>>,
 }
 
 impl RecordFile {
-    /// The record in `folder` of the registry `lineage`. Nothing is read yet.
+    /// The record in `folder` for the cluster ID `lineage`. Reads nothing yet.
     #[must_use]
     pub fn new(folder: &Path, lineage: Lineage) -> Self {
         Self { place: folder.join(FILE), lineage, known: Mutex::default() }
     }
 
-    /// The record; `None` when there is none. Waits for the disk.
+    /// The record; `None` if there is none. Blocking I/O.
     ///
     /// # Errors
-    /// Damaged, another registry's, or not readable.
+    /// When it is corrupt, unreadable, or belongs to another cluster ID.
     pub fn read(&self) -> Result<Option<Record>, WitnessError> {
         self.load(&mut self.known())
     }
 
-    /// Puts `to` in the place of `from`. Waits for the disk.
+    /// Compare-and-swap: replaces `from` with `to`. Blocking I/O.
     ///
     /// # Errors
-    /// As for reading. When writing failed, it may have been done: read again.
+    /// As for [`Self::read`]. After a write error the outcome is unknown: read again.
     pub fn swap(&self, from: Option<&Record>, to: &Record) -> Result<Swap, WitnessError> {
         let mut known = self.known();
         let now = self.load(&mut known)?;
@@ -76,8 +76,8 @@ impl RecordFile {
         let record = match fs::read(&self.place) {
             Ok(bytes) => {
                 let record = self.parse(&bytes)?;
-                // A swap may have been interrupted between its renaming and its last sync: what is
-                // read here is answered, so it has to stay.
+                // A swap may have been interrupted between the rename and its last sync. Make the value
+                // durable before returning it.
                 File::open(&self.place).and_then(|file| file.sync_all()).map_err(files(&self.place))?;
                 Some(record)
             }
@@ -96,10 +96,10 @@ impl RecordFile {
         let (Some(head), Some(json), Some(sum), None) =
             (lines.next(), lines.next(), lines.next(), lines.next())
         else {
-            return Err(damaged("it has not three lines"));
+            return Err(damaged("it does not have three lines"));
         };
         if head.trim_end() != HEAD {
-            return Err(damaged("it does not begin as a record does"));
+            return Err(damaged("its header is invalid"));
         }
         if sum.strip_suffix('\n') != Some(&checksum(head, json)) {
             return Err(damaged("its checksum is wrong"));
@@ -244,7 +244,7 @@ mod tests {
         let folder = TempDir::new().unwrap();
         let file = open(&folder);
         file.swap(None, &record(1, PAIR)).unwrap();
-        // A folder in the place of the new file cannot be removed as a file.
+        // A directory at the temporary file's path cannot be removed as a file.
         let draft = folder.path().join("tie_break.new");
         fs::create_dir(&draft).unwrap();
         let sole = record(2, Mode::Sole(RaftId(1)));

@@ -1,4 +1,4 @@
-//! One cluster, for which this witness keeps the tie-break record.
+//! Serves the tie-break record of one cluster.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ pub(super) async fn serve(membership: &Membership, stop: CancellationToken) -> R
     match tokio::task::spawn_blocking(move || read.read()).await {
         Ok(Ok(Some(found))) => tracing::info!(cluster = identity.cluster(), "the tie-break record: {found}"),
         Ok(Ok(None)) => tracing::info!(cluster = identity.cluster(), "there is no tie-break record yet"),
-        // The servers are told the same, each time they ask.
+        // The servers get the same error on every request.
         Ok(Err(error)) => tracing::error!(code = error.code(), "{error}; {}", error.remedy()),
         Err(error) => tracing::error!(%error, "the tie-break record was not read"),
     }

@@ -1,5 +1,5 @@
-//! One cluster, in which this witness votes: Raft with a synced log, and heartbeats, by which the
-//! servers know that it is there.
+//! Runs a witness as a voter in one cluster: Raft with a durable log, and heartbeats that show the servers
+//! that it is up.
 
 use std::{fs, sync::Arc};
 
@@ -68,31 +68,30 @@ pub(super) async fn serve(membership: Membership, stop: CancellationToken) -> Re
     };
     let (node, mut ended) = tasuki_actors::start(options, ports).await.map_err(tree)?;
     identity.follow(node.watch());
-    // From here on an empty store in this place is a lost one (R23).
+    // From here on, an empty store means that its data was lost (R23).
     fs::write(&made, b"").map_err(WitnessError::files(&made))?;
     let routes = Routes::new(peer_service(node.clone(), identity, cuts));
     let shutdown = stop.child_token();
     let mut tcp = tokio::spawn(serve_tcp(listeners, identity.clone(), routes, shutdown.clone()));
     let keys = Renewal::new(folder.clone(), identity.clone()).follow(node.watch());
     let end = tokio::select! {
-        () = keys => Err(tree("its registry has ended".into())),
+        () = keys => Err(tree("its registry has stopped".into())),
         () = stop.cancelled() => Ok(End::Asked),
         () = follow_config(&membership, &node, &links) => Ok(End::Changed),
-        _ = &mut ended => Err(tree("its actors have ended".into())),
+        _ = &mut ended => Err(tree("its actors have stopped".into())),
         served = &mut tcp => match served {
             Ok(Err(error)) => Err(error.into()),
-            _ => Err(tree("the listener has ended".into())),
+            _ => Err(tree("the listener has stopped".into())),
         },
     };
     shutdown.cancel();
-    // A call that still waits for an answer must not keep the port from the next one.
+    // A pending call must not keep the port from being bound again.
     tcp.abort();
     node.abandon().await;
     end
 }
 
-/// Follows the configuration in the registry; returns when the witness has to listen elsewhere, or
-/// is another kind of member now.
+/// Follows the configuration in the registry. Returns when the witness's endpoints or role change.
 async fn follow_config(membership: &Membership, node: &NodeHandle, links: &UdpLinks) {
     let mut now = membership.clone();
     let mut registry = node.watch();
@@ -103,7 +102,7 @@ async fn follow_config(membership: &Membership, node: &NodeHandle, links: &UdpLi
         let Some(own) = config.servers.get(now.identity.server()).cloned() else {
             tracing::warn!(
                 cluster = now.identity.cluster(),
-                "the configuration has this witness no more; `tasuki witness leave` ends it here"
+                "this witness is no longer in the configuration; remove it here with `tasuki witness leave`"
             );
             continue;
         };
@@ -111,12 +110,12 @@ async fn follow_config(membership: &Membership, node: &NodeHandle, links: &UdpLi
             Bootstrap::Found { config: old, .. } | Bootstrap::Join { config: old, .. } => *old = config,
         }
         if let Err(error) = now.bootstrap.save(&now.folder) {
-            tracing::warn!(%error, "the configuration was not kept for the next start");
+            tracing::warn!(%error, "cannot save the configuration for the next start");
         }
         if now.sockets() != membership.sockets() || now.role() != membership.role() {
             return;
         }
         links.set_own(own.addresses);
     }
-    std::future::pending().await // Raft is being restarted with all the rest
+    std::future::pending().await // the whole tree is restarting
 }

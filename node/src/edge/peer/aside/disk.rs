@@ -1,17 +1,16 @@
-//! A heartbeat path over a shared disk (`kind = "disk"`): a partition or a file, read and written past
-//! the cache.
+//! A heartbeat path over a shared disk (`kind = "disk"`): a partition or a file, accessed with direct I/O.
 //!
 //! ```text
 //! block 0       "Tasuki heartbeats": nothing else may be on this disk
-//! block N       of the server with number N; written by that one only
+//! block N       written only by the server with number N
 //!
 //! "TSKHBEA" 1 | sum 4 | writes 8 | number 4 | count 2 | { receiver 4 | length 2 | datagram } …
 //! ```
 //!
-//! Integers are big-endian; the sum is a CRC-32 of the whole block with zeros in its place. A block
-//! that was read while it was being written has a wrong one, and is read again the next time.
+//! Integers are big-endian. The sum is a CRC-32 of the whole block with that field zeroed. A torn read fails
+//! the check, and the block is read again in the next round.
 //!
-//! A disk may hang for minutes: one thread a path waits for it, and for nothing else.
+//! A disk may hang for minutes, so each path has its own thread.
 
 use std::{
     collections::BTreeMap,
@@ -36,14 +35,14 @@ const MAGIC: [u8; 8] = *b"TSKHBEA\x01";
 /// Magic, sum, writes, number, count.
 const HEAD: usize = 8 + 4 + 8 + 4 + 2;
 const ENTRY: usize = 4 + 2;
-/// The blocks that a heartbeat disk has: the label, and one for each server there can be.
+/// The label, and one block for each possible server.
 const BLOCKS: u32 = 1 + 64;
-/// Between two looks.
+/// The polling interval.
 const LOOK: Duration = Duration::from_millis(250);
-/// Between two attempts to open it.
+/// The retry interval for opening the disk.
 const OPEN_AGAIN: Duration = Duration::from_secs(1);
 
-/// One disk. Forgotten when dropped; its thread ends as soon as the disk lets it.
+/// One heartbeat disk. When dropped, its thread exits as soon as pending I/O returns.
 pub(in crate::edge::peer) struct DiskLink {
     room: Arc<Room>,
 }
@@ -84,7 +83,7 @@ impl Drop for DiskLink {
 }
 
 impl Room {
-    /// Whether to go on after this pause.
+    /// Sleeps, and returns false if the link was dropped.
     fn pause(&self, pause: Duration) -> bool {
         let outgoing = self.outgoing.lock().unwrap_or_else(PoisonError::into_inner);
         let ended = |_: &mut _| !self.ended.load(Ordering::Relaxed);
@@ -100,7 +99,7 @@ enum DiskError {
     Open(String),
     #[error("it is too small: it needs {} bytes", BLOCKS as usize * BLOCK)]
     TooSmall,
-    #[error("it holds something else: the first {} bytes must be zeros", BLOCKS as usize * BLOCK)]
+    #[error("it contains other data: the first {} bytes must be zeros", BLOCKS as usize * BLOCK)]
     SomethingElse,
     #[error(transparent)]
     Io(#[from] io::Error),
@@ -111,7 +110,7 @@ fn run(device: &Path, path: &NetworkName, aside: &Aside, room: &Room) {
     loop {
         let error = match open(device) {
             Ok(disk) => {
-                tracing::info!(%path, "heartbeats on this disk");
+                tracing::info!(%path, "sending heartbeats on this disk");
                 told = false;
                 match carry(&disk, path, aside, room) {
                     Ok(()) => return,
@@ -126,7 +125,7 @@ fn run(device: &Path, path: &NetworkName, aside: &Aside, room: &Room) {
         if told {
             tracing::debug!(%path, %error, "the disk still cannot be used");
         } else {
-            tracing::warn!(%path, %error, "the heartbeat disk cannot be used now; trying until it can (TSK-1118)");
+            tracing::warn!(%path, %error, "the heartbeat disk is unavailable; retrying (TSK-1118)");
             told = true;
         }
         if !room.pause(OPEN_AGAIN) {
@@ -135,7 +134,7 @@ fn run(device: &Path, path: &NetworkName, aside: &Aside, room: &Room) {
     }
 }
 
-/// Opens it, if it is a heartbeat disk, or empty and can become one.
+/// Opens a heartbeat disk, or labels an empty one.
 fn open(device: &Path) -> Result<Direct, DiskError> {
     let disk = Direct::open(device).map_err(|error| DiskError::Open(error.to_string()))?;
     if disk.size()? < u64::from(BLOCKS) * BLOCK as u64 {
@@ -145,7 +144,7 @@ fn open(device: &Path) -> Result<Direct, DiskError> {
     if all.starts_with(LABEL) {
         return Ok(disk);
     }
-    // Whose data that is nobody knows: it is not overwritten.
+    // Never overwrite unknown data.
     if all.iter().any(|byte| *byte != 0) {
         return Err(DiskError::SomethingElse);
     }
@@ -155,7 +154,7 @@ fn open(device: &Path) -> Result<Direct, DiskError> {
     Ok(disk)
 }
 
-/// Writes and reads until there is no more to do, or the disk fails.
+/// Exchanges heartbeats until the link is dropped or the disk fails.
 fn carry(disk: &Direct, path: &NetworkName, aside: &Aside, room: &Room) -> io::Result<()> {
     let mut written = BTreeMap::new();
     let mut writes = 0;
@@ -187,7 +186,7 @@ fn carry(disk: &Direct, path: &NetworkName, aside: &Aside, room: &Room) -> io::R
     Ok(())
 }
 
-/// A server's block. What does not fit is left out: first those that come last.
+/// Encodes a server's block. Trailing entries that do not fit are omitted.
 fn encode(number: u32, writes: u64, outgoing: &BTreeMap<u32, Vec<u8>>) -> Vec<u8> {
     let mut entries = Vec::new();
     let mut count: u16 = 0;
@@ -214,10 +213,10 @@ fn encode(number: u32, writes: u64, outgoing: &BTreeMap<u32, Vec<u8>>) -> Vec<u8
     block
 }
 
-/// Why a block says nothing.
+/// Why a block has no datagrams.
 #[derive(Debug, PartialEq, Eq)]
 enum Empty {
-    /// Nobody has ever written it.
+    /// It has never been written.
     Unwritten,
     /// It was read while it was being written, or is damaged.
     Torn,

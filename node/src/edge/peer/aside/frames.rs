@@ -1,19 +1,19 @@
-//! Datagrams on a serial line, which knows only bytes, and loses and invents some.
+//! Framing of datagrams on a serial line, which may drop or insert bytes.
 //!
 //! ```text
 //! D5 7A | length 2 | length inverted 2 | datagram | CRC-32 of length and datagram 4
 //! ```
 //!
-//! Integers are big-endian. After garbage the next beginning is looked for; a length that stands
-//! twice makes it unlikely that garbage looks like one and the reader waits for what never comes.
+//! Integers are big-endian. After garbage, the reader resynchronises on the next start marker. The repeated
+//! length makes it unlikely that garbage passes for a header and stalls the reader.
 
 const BEGIN: [u8; 2] = [0xd5, 0x7a];
 const HEAD: usize = 6;
 const SUM: usize = 4;
-/// No frame is longer: at 115200 baud this one takes 45 ms.
+/// The maximum datagram length, which takes 45 ms at 115200 baud.
 pub(super) const LIMIT: usize = 512;
 
-/// One datagram as it goes over the line. `None` when it is too long.
+/// Frames a datagram; `None` if it is empty or too long.
 pub(super) fn frame(datagram: &[u8]) -> Option<Vec<u8>> {
     if datagram.is_empty() || datagram.len() > LIMIT {
         return None;
@@ -35,24 +35,24 @@ fn sum(length: u16, datagram: &[u8]) -> u32 {
     hasher.finalize()
 }
 
-/// Finds frames in what arrives.
+/// The frame decoder.
 #[derive(Debug, Default)]
 pub(super) struct Frames {
     bytes: Vec<u8>,
-    /// Places at which something began that was no frame.
+    /// The number of runs of garbage.
     pub(super) broken: u64,
 }
 
-/// What stands at the beginning of the bytes.
+/// The parse result at the start of the buffer.
 enum Begins<'a> {
     Frame(&'a [u8]),
-    /// Not yet known: more must arrive.
+    /// More bytes are needed.
     Part,
     Garbage,
 }
 
 impl Frames {
-    /// Takes what has arrived; answers the datagrams that are complete now.
+    /// Consumes received bytes, and returns the completed datagrams.
     pub(super) fn take(&mut self, arrived: &[u8]) -> Vec<Vec<u8>> {
         self.bytes.extend(arrived);
         let mut whole = Vec::new();
@@ -125,7 +125,7 @@ mod tests {
         for cut in 1..one.len() {
             let mut frames = Frames::default();
             frames.take(&one[..cut]);
-            // What follows may be taken for the missing end, but not for long.
+            // The next frame may be mistaken for the missing end, but the decoder soon recovers.
             let out: Vec<_> = (0..4).flat_map(|_| frames.take(&two)).collect();
             assert!(out.len() >= 3 && out.iter().all(|d| d == b"two"), "cut after {cut}: {out:?}");
         }
@@ -146,7 +146,7 @@ mod tests {
             let mut frames = Frames::default();
             let invented = frames.take(&noise);
             prop_assert!(invented.is_empty());
-            // The longest frame that the garbage can have begun is filled by these.
+            // These complete the longest frame that the garbage could have started.
             let good = frame(&[7; 100]).unwrap();
             let rounds = (LIMIT + HEAD + SUM) / good.len() + 2;
             let mut out = Vec::new();

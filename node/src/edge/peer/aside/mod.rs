@@ -1,8 +1,8 @@
-//! Heartbeat paths beside the networks: serial lines and shared disks. They carry evidence only
-//! (R21), in the same sealed datagrams as the networks do, so nobody without the cluster's key, and
-//! no other lineage, is heard on them.
+//! Out-of-band heartbeat paths: serial lines and shared disks. They carry only evidence of liveness (R21), in
+//! the same authenticated datagrams as the networks, so senders without the cluster's key or with another
+//! cluster ID are ignored.
 //!
-//! What all of them share is here: sealing, what has been read before, the way to the actors.
+//! This module has the shared parts: authentication, replay protection and delivery to the actors.
 
 mod disk;
 mod frames;
@@ -29,10 +29,10 @@ use super::{
     link_socket::{Counters, LinkCounts, add},
 };
 
-/// How often the same trouble on one path is worth a line in the log.
+/// The minimum interval between log lines about a foreign cluster.
 const COMPLAIN: Duration = Duration::from_secs(60);
 
-/// What the paths beside the networks share.
+/// State shared by the out-of-band paths.
 pub(super) struct Aside {
     server: ServerName,
     incarnation: Incarnation,
@@ -40,26 +40,26 @@ pub(super) struct Aside {
     cuts: Arc<Cuts>,
     queue: mpsc::Sender<Datagram>,
     pub(super) counters: Counters,
-    /// The other servers, and everybody's number in the configuration.
+    /// Every server's number in the configuration.
     numbers: RwLock<BTreeMap<ServerName, u32>>,
     peers: Mutex<BTreeMap<(ServerName, NetworkName), Peer>>,
     complained: Mutex<Option<Instant>>,
 }
 
-/// What is remembered of one peer on one path. Kept when the path is taken out: what is sent after
-/// it was put in again must not look old.
+/// Counters for one peer on one path. They outlive the path's removal, so that datagrams sent after it is
+/// added again do not look like replays.
 #[derive(Default)]
 struct Peer {
     sent: u64,
     window: ReplayWindow,
 }
 
-/// What became of a datagram.
+/// The outcome of receiving a datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Taken {
     /// Handed to the actors.
     Fresh,
-    /// Read before: normal on a disk, where blocks stay.
+    /// A duplicate. Normal on a disk, where blocks persist.
     Repeated,
     /// Not for this server, or not of its cluster.
     Refused,
@@ -90,7 +90,7 @@ impl Aside {
         self.counters.read()
     }
 
-    /// Everybody's number, this server's included.
+    /// Sets every server's number, including this one's.
     pub(super) fn set_numbers(&self, numbers: BTreeMap<ServerName, u32>) {
         *self.numbers.write().unwrap_or_else(PoisonError::into_inner) = numbers;
     }
@@ -108,7 +108,7 @@ impl Aside {
         numbers.values().copied().max().unwrap_or(0)
     }
 
-    /// The datagram for one message, and the receiver's number. `None`: it is lost.
+    /// Builds the authenticated datagram for a message, with the receiver's number. `None` drops the message.
     pub(super) fn close(&self, to: &ServerName, path: &NetworkName, body: &[u8]) -> Option<(u32, Vec<u8>)> {
         let number = self.number(to)?;
         if self.cuts.is_cut(to, path) {
@@ -124,7 +124,7 @@ impl Aside {
         Some((number, datagram))
     }
 
-    /// Reads what arrived, or counts why not.
+    /// Verifies and delivers a datagram, or counts the reason for dropping it.
     pub(super) fn take(&self, path: &NetworkName, datagram: &[u8]) -> Taken {
         let refuse = |counter| {
             add(counter);
@@ -155,7 +155,7 @@ impl Aside {
         }
         let body = Bytes::copy_from_slice(opened.body);
         match self.queue.try_reserve() {
-            // Counted before anybody can have it.
+            // Count it before the receiver can see it.
             Ok(place) => {
                 add(&self.counters.received);
                 place.send(Datagram { from: opened.from, path: path.clone(), body });
@@ -165,7 +165,7 @@ impl Aside {
         Taken::Fresh
     }
 
-    /// A second cluster, or a server that kept an old registry.
+    /// Warns about a second cluster, or a server that kept an old registry.
     fn complain(&self, path: &NetworkName) {
         let mut complained = self.complained.lock().unwrap_or_else(PoisonError::into_inner);
         if complained.is_none_or(|at| at.elapsed() >= COMPLAIN) {
@@ -182,13 +182,13 @@ pub(super) enum AsideLink {
 }
 
 impl AsideLink {
-    /// Begins to receive on a path; `None` for a network.
+    /// Starts receiving on a path; `None` for a network path.
     pub(super) fn start(path: &HeartbeatPath, aside: &Arc<Aside>) -> Option<Self> {
         Self::start_as(path, path.name(), aside)
     }
 
-    /// As `start`, for a path that the servers call so: the seal covers the name, which must be the
-    /// same on both ends.
+    /// Like `start`, with an explicit path name. The HMAC covers the name, so both ends must use the same
+    /// one.
     pub(super) fn start_as(path: &HeartbeatPath, name: NetworkName, aside: &Arc<Aside>) -> Option<Self> {
         match path {
             HeartbeatPath::Lan { .. } => None,
@@ -197,12 +197,14 @@ impl AsideLink {
             }
             HeartbeatPath::Disk { device } => DiskLink::start(device.clone(), name.clone(), aside.clone())
                 .map(Self::Disk)
-                .inspect_err(|error| tracing::error!(path = %name, %error, "no thread for this path"))
+                .inspect_err(
+                    |error| tracing::error!(path = %name, %error, "cannot start the thread for this path"),
+                )
                 .ok(),
         }
     }
 
-    /// Never waits. Whether it was taken.
+    /// Never blocks. Returns whether the datagram was queued.
     pub(super) fn send(&self, number: u32, datagram: Vec<u8>) -> bool {
         match self {
             Self::Serial(line) => line.send(&datagram),

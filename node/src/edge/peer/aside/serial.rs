@@ -1,8 +1,8 @@
-//! A heartbeat path over a serial cross cable (`kind = "com"`).
+//! A heartbeat path over a null-modem cable (`kind = "com"`).
 //!
-//! The line is raw, 115200 baud, 8 data bits, no flow control: nothing on it can hold a writer up. A
-//! line that is missing, unplugged or in use is normal: it is tried again until it works. What does
-//! not fit is lost: an old beat is worth nothing.
+//! The line is raw, 115200 baud, 8 data bits, without flow control, so a writer never blocks. A line that is
+//! missing, unplugged or busy is retried indefinitely. Frames that do not fit the queue are dropped, since a
+//! late heartbeat is useless.
 
 use std::{
     fs::OpenOptions,
@@ -31,7 +31,7 @@ use crate::edge::peer::link_socket::add;
 
 /// How long to wait before the line is opened again.
 const OPEN_AGAIN: Duration = Duration::from_millis(500);
-/// Frames that wait for the line. More would be old news.
+/// The send queue's length. More frames would be stale when sent.
 const WAITING: usize = 2;
 
 /// One line. Closed when dropped.
@@ -47,7 +47,7 @@ impl SerialLink {
         Self { outgoing, task }
     }
 
-    /// Whether there was room.
+    /// Returns whether the datagram was queued.
     pub(super) fn send(&self, datagram: &[u8]) -> bool {
         frame(datagram).is_some_and(|frame| self.outgoing.try_send(frame).is_ok())
     }
@@ -64,7 +64,7 @@ async fn run(device: PathBuf, path: NetworkName, aside: Arc<Aside>, mut outgoing
     loop {
         let error = match open(&device).and_then(readable::both_ways) {
             Ok(line) => {
-                tracing::info!(%path, "heartbeats on this serial line");
+                tracing::info!(%path, "sending heartbeats on this serial line");
                 told = false;
                 carry(&line, &path, &aside, &mut outgoing).await
             }
@@ -73,10 +73,10 @@ async fn run(device: PathBuf, path: NetworkName, aside: Arc<Aside>, mut outgoing
         if told {
             tracing::debug!(%path, %error, "the serial line still cannot be used");
         } else {
-            tracing::warn!(%path, %error, "the serial line cannot be used now; trying until it can (TSK-1117)");
+            tracing::warn!(%path, %error, "the serial line is unavailable; retrying (TSK-1117)");
             told = true;
         }
-        // What was to be sent meanwhile is old by then.
+        // Drop queued frames, which would be stale.
         while outgoing.try_recv().is_ok() {}
         tokio::time::sleep(OPEN_AGAIN).await;
     }
@@ -84,7 +84,7 @@ async fn run(device: PathBuf, path: NetworkName, aside: Arc<Aside>, mut outgoing
 
 /// Opens the line and sets it up.
 fn open(device: &Path) -> io::Result<OwnedFd> {
-    // Not waiting for a carrier, and not becoming anybody's terminal.
+    // Do not wait for a carrier or acquire a controlling terminal.
     let flags = OFlag::O_NONBLOCK | OFlag::O_NOCTTY | OFlag::O_CLOEXEC;
     let line = OpenOptions::new().read(true).write(true).custom_flags(flags.bits()).open(device)?;
     let mut settings = tcgetattr(&line)?;
@@ -93,7 +93,7 @@ fn open(device: &Path) -> io::Result<OwnedFd> {
     settings.control_flags |= ControlFlags::CLOCAL | ControlFlags::CREAD | ControlFlags::CS8;
     settings.control_flags &= !(ControlFlags::CRTSCTS | ControlFlags::HUPCL | ControlFlags::CSTOPB);
     tcsetattr(&line, SetArg::TCSANOW, &settings)?;
-    // What stood in the kernel is from before.
+    // Discard stale bytes in the kernel's buffers.
     tcflush(&line, FlushArg::TCIOFLUSH)?;
     Ok(line.into())
 }
