@@ -1,5 +1,5 @@
-//! Names the sources that this crate is built from, so that programs know whether they are of one build
-//! (`guard::program`). The version's number does not say so before the next release.
+//! Hashes the sources into a build id, so that executables can tell whether they come from the same build
+//! (`guard::program`). The version number cannot tell that between releases.
 
 use std::{
     fs,
@@ -8,7 +8,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// What a guard consists of.
+/// The sources of the guard.
 const SOURCES: [&str; 2] = ["src", "../../actors/core/src"];
 
 fn main() -> io::Result<()> {

@@ -1,4 +1,4 @@
-//! The clocks of this machine, and noticing that time passed which they did not count (R38).
+//! This machine's clocks, and detection of suspends and pauses that they did not count (R38).
 
 use std::{fs, path::PathBuf, time::Duration};
 
@@ -8,22 +8,22 @@ use tasuki_core::{
     time::{Timestamp, WallTime},
 };
 
-/// `CLOCK_BOOTTIME`: goes on while the machine is suspended, and is never set.
+/// `CLOCK_BOOTTIME`: continues during a suspend, and is never set.
 #[must_use]
 pub fn now() -> Timestamp {
     Timestamp(read(ClockId::Boottime))
 }
 
-/// `CLOCK_REALTIME`, for people to read.
+/// `CLOCK_REALTIME`, for display.
 #[must_use]
 pub fn wall() -> WallTime {
     WallTime(read(ClockId::Realtime) / 1_000_000)
 }
 
-/// This boot, as the kernel names it.
+/// The kernel's boot id.
 ///
 /// # Errors
-/// When `/proc` is not there.
+/// If `/proc` is not mounted.
 pub fn boot_id() -> std::io::Result<BootId> {
     Ok(BootId::new(fs::read_to_string("/proc/sys/kernel/random/boot_id")?.trim()))
 }
@@ -35,43 +35,42 @@ fn read(clock: ClockId) -> u64 {
     seconds.saturating_mul(1_000_000_000).saturating_add(nanos)
 }
 
-/// Two clocks that should run alike did not.
+/// A disagreement between two clocks that should advance together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Jump {
     /// The clock that disagreed with the boot clock.
     pub against: &'static str,
-    /// By how much.
     pub by: Duration,
 }
 
 impl std::fmt::Display for Jump {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "the boot clock and {} came apart by {:?}", self.against, self.by)
+        write!(f, "the boot clock and {} diverged by {:?}", self.against, self.by)
     }
 }
 
-/// What the clocks said at one moment.
+/// The clocks at one moment, in nanoseconds except for `rtc`.
 #[derive(Clone, Copy, Debug)]
 struct Reading {
     boot: u64,
     raw: u64,
-    /// What people read, which may be set at any time.
+    /// `CLOCK_REALTIME`, which may be set at any time.
     wall: u64,
-    /// Seconds, of a clock that runs on while the whole machine is paused.
+    /// The hardware clock, in seconds. It continues while the whole machine is paused.
     rtc: Option<u64>,
 }
 
-/// Compares the boot clock with others between calls.
+/// Compares the boot clock with other clocks between calls.
 ///
-/// `CLOCK_MONOTONIC_RAW` stops in a suspend that the boot clock counts. The battery clock runs on
-/// through pauses of a virtual machine that stop both; it counts whole seconds, so shorter pauses
-/// go unnoticed here (R36 says what that means). It may also be set, by `hwclock` or every eleven minutes
-/// by a kernel whose clock is synchronised: then it agrees with `CLOCK_REALTIME`, which a pause leaves
-/// behind. So a pause goes unnoticed too when somebody has set that clock right before it is looked at.
+/// `CLOCK_MONOTONIC_RAW` stops during a suspend, which the boot clock counts. The hardware clock (RTC)
+/// continues through pauses of a virtual machine, which stop both. It counts whole seconds, so shorter pauses
+/// go unnoticed (see R36). The RTC may also be set, by `hwclock` or every eleven minutes by a synchronised
+/// kernel. It then agrees with `CLOCK_REALTIME`, whereas a pause leaves that clock behind. So a pause also
+/// goes unnoticed if `CLOCK_REALTIME` is corrected before the next check.
 #[derive(Debug)]
 pub struct ClockWatch {
     last: Reading,
-    /// The reading that the battery clock is compared with, renewed every minute.
+    /// The baseline for the RTC, renewed every minute.
     rtc_base: Reading,
     rtc_read: u64,
     rtc_path: Option<PathBuf>,
@@ -79,23 +78,22 @@ pub struct ClockWatch {
 
 /// Below this, a difference is scheduling noise between two reads.
 const NOISE: u64 = 50_000_000;
-/// Slewing changes the boot clock's rate by up to 8.3 %; more than this share is no slewing.
+/// Slewing changes the boot clock's rate by up to 8.3 %, so a difference above a tenth is a jump.
 const SLEW_DIVISOR: u64 = 10;
-/// The battery clock counts seconds, and is read a little late.
+/// Tolerance for the RTC, which counts whole seconds and is read slightly late.
 const RTC_BOUND: u64 = 2_500_000_000;
 const RTC_EVERY: u64 = 1_000_000_000;
-/// A battery clock drifts; it is compared over this span only.
+/// The RTC drifts, so it is compared over this span only.
 const RTC_SPAN: u64 = 60_000_000_000;
-/// A battery clock that was set from `CLOCK_REALTIME` differs from it by no more: it lacks the fraction of
-/// a second, and may be written half a second late.
+/// Maximum difference of an RTC that was set from `CLOCK_REALTIME`: it lacks the fraction of a second, and
+/// may be written half a second late.
 const RTC_AGREES: i128 = 1_500_000_000;
-/// Battery clocks that show the local time are off by a multiple of this,
+/// An RTC in local time is offset by a multiple of this.
 const ZONE: i128 = 900_000_000_000;
-/// and by what they have drifted.
+/// Drift tolerated on top of that offset.
 const ZONE_DRIFT: i128 = 120_000_000_000;
 
 impl ClockWatch {
-    /// Starts to watch.
     #[must_use]
     pub fn new() -> Self {
         let path = PathBuf::from("/sys/class/rtc/rtc0/since_epoch");
@@ -109,8 +107,8 @@ impl ClockWatch {
         Self { last: reading, rtc_base: reading, rtc_read: reading.boot, rtc_path }
     }
 
-    /// Whether the clocks came apart since the last call. Cheap; to be called often, because
-    /// slewing over a long span looks like a jump over a short one.
+    /// Whether the clocks diverged since the last call. Cheap. Call it often: over a long span, a jump cannot
+    /// be told from slewing.
     pub fn check(&mut self) -> Option<Jump> {
         let boot = read(ClockId::Boottime);
         let rtc = if boot.saturating_sub(self.rtc_read) >= RTC_EVERY {
@@ -144,20 +142,20 @@ impl ClockWatch {
             self.rtc_base = now;
         }
         match found {
-            BatteryClock::Paused(by) => Some(Jump { against: "the battery clock", by }),
+            BatteryClock::Paused(by) => Some(Jump { against: "the hardware clock", by }),
             BatteryClock::RunsAlike | BatteryClock::WasSet => None,
         }
     }
 }
 
-/// What the battery clock tells.
+/// The result of comparing the RTC with the boot clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum BatteryClock {
-    /// As much time has passed by it as by the boot clock.
+    /// Both advanced equally.
     RunsAlike,
-    /// It was set to what `CLOCK_REALTIME` shows, or back.
+    /// The RTC was set to `CLOCK_REALTIME`, or backwards.
     WasSet,
-    /// So much time has passed that no other clock has counted: the whole machine stood still.
+    /// Only the RTC counted this time: the whole machine was paused.
     Paused(Duration),
 }
 
@@ -169,7 +167,7 @@ fn compare_battery_clock(base: &Reading, now: &Reading) -> BatteryClock {
         return BatteryClock::RunsAlike;
     }
     let ahead = |rtc: u64, wall: u64| i128::from(rtc) * 1_000_000_000 - i128::from(wall);
-    // In which zone it runs shows while nothing was amiss.
+    // Infer the RTC's time zone from the baseline.
     let off = ahead(before, base.wall);
     let zone = (off + off.signum() * ZONE / 2) / ZONE * ZONE;
     let zone = if (off - zone).abs() <= ZONE_DRIFT { zone } else { 0 };
@@ -202,7 +200,7 @@ mod tests {
         ClockWatch { last: zero, rtc_base: zero, rtc_read: 0, rtc_path: None }
     }
 
-    /// So many seconds after the beginning, by every clock but the battery's.
+    /// A reading `seconds` after the start, on every clock but the RTC.
     fn at(seconds: u64, rtc: Option<u64>) -> Reading {
         Reading { boot: seconds * SECOND, raw: seconds * SECOND, wall: (100 + seconds) * SECOND, rtc }
     }
@@ -218,7 +216,7 @@ mod tests {
         let mut watch = watch();
         assert_eq!(watch.compare(at(1, Some(101))), None);
         let jump = watch.compare(at(2, Some(109)));
-        assert_eq!(jump.map(|jump| jump.against), Some("the battery clock"));
+        assert_eq!(jump.map(|jump| jump.against), Some("the hardware clock"));
         assert_eq!(watch.compare(at(3, Some(110))), None, "one pause is one jump");
     }
 
@@ -236,8 +234,8 @@ mod tests {
         use BatteryClock::{Paused, RunsAlike, WasSet};
         const YEAR: i64 = 365 * 86_400;
         let paused = |seconds| Paused(Duration::from_secs(seconds));
-        // What it was ahead of `CLOCK_REALTIME` before and is now, and by how much that was set meanwhile:
-        // what is found, and the situation.
+        // The RTC's lead over `CLOCK_REALTIME` before and after, the step of that clock, the expected result,
+        // and the scenario.
         for (before, after, set, found, what) in [
             (0, 0, 0, RunsAlike, "nothing happens"),
             (-1, -1, 0, RunsAlike, "a second less, because it lacks the fraction"),

@@ -1,7 +1,7 @@
-//! Whether an address answers an ICMP echo.
+//! Pings an address with ICMP echo requests.
 //!
-//! A datagram ICMP socket needs no privilege where `net.ipv4.ping_group_range` permits it; anywhere
-//! else a raw socket is taken, which needs CAP_NET_RAW. Both give the same answer.
+//! Uses an unprivileged datagram socket where `net.ipv4.ping_group_range` permits it, and otherwise a raw
+//! socket, which needs CAP_NET_RAW.
 
 use std::{
     io,
@@ -22,49 +22,34 @@ use tokio::{io::unix::AsyncFd, time::Instant};
 
 use crate::{clock, patience::within, readable::readable};
 
-/// So many requests are spread over the time-out: one lost packet is no finding.
+/// Requests spread over the timeout, so that one lost packet does not fail the check.
 const REQUESTS: u16 = 3;
 /// Type, code, checksum, identifier, sequence.
 const HEADER: usize = 8;
-/// What an answer must bring back: nothing else that asks or answers on this server is mistaken
-/// for it.
+/// Size of the unique payload that identifies our replies.
 const MARK: usize = 20;
 
-/// Why an address counts as not answering.
+/// Why a ping failed.
 #[derive(Debug, thiserror::Error)]
 pub enum EchoError {
-    /// Nothing came back in time.
+    /// No reply arrived in time.
     #[error("{address} does not answer an echo within {limit:?}")]
-    NoAnswer {
-        /// Who was asked.
-        address: IpAddr,
-        /// How long an answer was waited for.
-        limit: Duration,
-    },
-    /// The kernel says that there is no way there.
+    NoAnswer { address: IpAddr, limit: Duration },
+    /// The kernel reports the address as unreachable.
     #[error("{address} cannot be reached: {source}")]
-    Unreachable {
-        /// Who was asked.
-        address: IpAddr,
-        /// As the kernel says.
-        source: io::Error,
-    },
-    /// No socket could be had: this says nothing about the address.
+    Unreachable { address: IpAddr, source: io::Error },
+    /// No socket could be opened. This says nothing about the address.
     #[error(
         "TSK-1420: no ICMP socket could be opened ({source}); run Tasuki with CAP_NET_RAW, or permit its \
          group in net.ipv4.ping_group_range"
     )]
-    NotPermitted {
-        /// As the kernel says.
-        source: io::Error,
-    },
+    NotPermitted { source: io::Error },
 }
 
-/// Asks `address` for an echo and waits for the answer, at most `limit`; how long it took. Within a
-/// tokio runtime.
+/// Pings `address` for at most `limit`, and returns the time until the reply. Needs a tokio runtime.
 ///
 /// # Errors
-/// When it does not answer, cannot be reached, or cannot be asked.
+/// If there is no reply, no route or no socket.
 pub async fn echo(address: IpAddr, limit: Duration) -> Result<Duration, EchoError> {
     let began = Instant::now();
     let socket = open(address).map_err(|source| EchoError::NotPermitted { source })?;
@@ -74,7 +59,7 @@ pub async fn echo(address: IpAddr, limit: Duration) -> Result<Duration, EchoErro
     let mark = mark();
     for request in 1..=REQUESTS {
         match send(socket.as_fd(), &message(address, request, &mark), SendFlags::NOSIGNAL) {
-            // A full queue loses one of several requests: as on the wire.
+            // A full queue is packet loss, which the repetitions cover.
             Ok(_) | Err(Errno::NOBUFS | Errno::AGAIN) => {}
             Err(error) => return Err(unreachable(error.into())),
         }
@@ -129,8 +114,8 @@ fn message(address: IpAddr, sequence: u16, mark: &[u8; MARK]) -> [u8; HEADER + M
     bytes
 }
 
-/// Whether a packet is the answer to the request with this mark. A raw IPv4 socket hears the IP
-/// header too, and every raw socket the ICMP messages of others.
+/// Whether a packet is the reply with this mark. A raw IPv4 socket also receives the IP header, and every raw
+/// socket receives other programs' ICMP messages.
 fn answers(packet: &[u8], address: IpAddr, mark: &[u8; MARK]) -> bool {
     let reply = if address.is_ipv4() { 0 } else { 129 };
     let is = |message: &[u8]| {

@@ -31,7 +31,7 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(10);
 const PROBES: u32 = 4;
 /// Probes after a kernel has answered: the node on that machine may be busy or restarting.
 const PROBES_IF_ANSWERED: u32 = 100;
-/// Before a socket that failed is opened again.
+/// Delay before a failed socket is reopened.
 const REOPEN_AFTER: Duration = Duration::from_secs(5);
 /// One clone sends several probes; it is reported once in this time.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);

@@ -1,83 +1,55 @@
-//! What can be wrong with a floating address, and what to do about it.
+//! Errors of floating IP addresses, with their remedies.
 
 use std::{fmt, io, net::IpAddr};
 
 use super::frame::Mac;
 
-/// Why an address could not be taken, or given back. Nothing was changed.
+/// Why an address could not be added or removed. Nothing was changed.
 #[derive(Debug, thiserror::Error)]
 pub enum AddressError {
     /// No interface carries the address's subnet.
-    #[error("no interface that is up carries {address}/{prefix}; there is {present}")]
+    #[error("no interface that is up carries {address}/{prefix}; found {present}")]
     NoInterface {
-        /// The address wished for.
         address: IpAddr,
-        /// Its prefix length.
         prefix: u8,
-        /// What the interfaces carry, for people.
+        /// The addresses that the interfaces have, for the message.
         present: String,
     },
     /// The address is on this machine already, and Tasuki did not put it there.
     #[error("{address} is already configured on {device} of this server, not by Tasuki")]
-    AlreadyConfigured {
-        /// The address.
-        address: IpAddr,
-        /// Where it is.
-        device: String,
-    },
+    AlreadyConfigured { address: IpAddr, device: String },
     /// Another machine answers for the address.
     #[error("{address} is in use: {mac} answers for it on {device}")]
     Duplicate {
-        /// The address.
         address: IpAddr,
-        /// Who answered.
+        /// The machine that answered.
         mac: Mac,
-        /// Where it was heard.
         device: String,
     },
-    /// The interface is missing, down or without a cable.
+    /// The interface is missing, down or has no carrier.
     #[error("interface {device} {state}")]
-    DeviceUnusable {
-        /// Its name.
-        device: String,
-        /// What is wrong with it.
-        state: DeviceState,
-    },
+    DeviceUnusable { device: String, state: DeviceState },
     /// An address that cannot move between servers.
     #[error("{address}/{prefix} cannot be a floating address: {reason}")]
-    Unsuitable {
-        /// The address.
-        address: IpAddr,
-        /// Its prefix length.
-        prefix: u8,
-        /// Why not.
-        reason: &'static str,
-    },
-    /// The kernel does not permit it.
+    Unsuitable { address: IpAddr, prefix: u8, reason: &'static str },
     #[error("not permitted to {what}")]
-    NotPermitted {
-        /// What was attempted.
-        what: &'static str,
-    },
+    NotPermitted { what: &'static str },
     /// The kernel refused for another reason.
     #[error("cannot {what}: {source}")]
     Kernel {
-        /// What was attempted.
         what: &'static str,
-        /// The kernel's answer.
         #[source]
         source: io::Error,
     },
 }
 
-/// What keeps an interface from carrying an address.
+/// Why an interface cannot carry an address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DeviceState {
-    /// There is none of that name.
     Missing,
-    /// Switched off.
+    /// Administratively down.
     Down,
-    /// Switched on, but without a link partner.
+    /// Up, but without a link partner.
     NoCarrier,
 }
 
@@ -115,28 +87,28 @@ impl AddressError {
                  interface as ADDRESS%DEVICE"
             }
             Self::AlreadyConfigured { .. } => {
-                "choose another floating address, or take this one out of the server's own network configuration"
+                "choose another floating address, or remove this one from the server's own network configuration"
             }
             Self::Duplicate { .. } => {
                 "find the machine with that hardware address and free the address there, or choose another one"
             }
-            Self::DeviceUnusable { .. } => "correct the interface's name, switch it on, or check its cable",
+            Self::DeviceUnusable { .. } => "correct the interface's name, bring it up, or check its cable",
             Self::Unsuitable { .. } => "choose an unused host address of the clients' subnet",
             Self::NotPermitted { .. } => {
-                "run as root, or grant CAP_NET_ADMIN and CAP_NET_RAW; without them only loopback addresses can float"
+                "run as root, or grant CAP_NET_ADMIN and CAP_NET_RAW; without them only loopback addresses can be used"
             }
-            Self::Kernel { .. } => "the text after the colon is the kernel's; see also the system log",
+            Self::Kernel { .. } => "see the kernel's error in this message, and the system log",
         }
     }
 
-    /// Whether it may pass by itself, so that a start waits for it: a cable, an interface, the server's
-    /// own address on it.
+    /// Whether the error may be transient (no carrier, no interface, no address in the subnet yet), so that a
+    /// start waits instead of failing.
     #[must_use]
     pub fn may_pass(&self) -> bool {
         matches!(self, Self::NoInterface { .. } | Self::DeviceUnusable { .. })
     }
 
-    /// With its code, and what to do about it.
+    /// The message with its code and remedy.
     #[must_use]
     pub fn with_remedy(&self) -> String {
         format!("{}: {self}; {}", self.code(), self.remedy())
@@ -150,27 +122,23 @@ impl AddressError {
     }
 }
 
-/// What became of an address that was held. Whatever may pass by itself is no loss.
+/// How a held address was lost. Transient conditions are not losses.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Loss {
     /// Another machine announces it. It has been removed here already (R39).
     #[error("TSK-1410: {address} is announced by {mac} on {device}: dropped here at once")]
     Conflict {
-        /// The address.
         address: IpAddr,
-        /// Who announces it.
+        /// The machine that announces it.
         mac: Mac,
-        /// Where that was heard.
         device: String,
     },
-    /// Somebody removed it, and it cannot be put back.
+    /// Another program removed it, and it cannot be added again.
     #[error("TSK-1411: {address} was removed from {device}, not by Tasuki, and cannot be put back: {why}")]
     Removed {
-        /// The address.
         address: IpAddr,
-        /// Where it was.
         device: String,
-        /// The kernel's answer.
+        /// The kernel's error.
         why: String,
     },
 }

@@ -1,5 +1,5 @@
-//! The frames with which machines of one link say who has an address: ARP (RFC 826, RFC 5227) and
-//! IPv6 neighbour discovery (RFC 4861). Bytes in, bytes out; nothing is sent here.
+//! Encodes and parses the frames that probe for and announce an address: ARP (RFC 826, RFC 5227) and IPv6
+//! neighbour discovery (RFC 4861). No I/O.
 
 use std::{
     fmt,
@@ -43,7 +43,7 @@ const IPV6: usize = 40;
 const ND_BODY: usize = ETHERNET + IPV6;
 const ND_OPTIONS: usize = ND_BODY + 24;
 
-/// The question "does anybody have this address?", asked without claiming it.
+/// A probe, which asks whether the address is in use without claiming it.
 pub(super) fn probe(mac: Mac, address: IpAddr) -> Vec<u8> {
     match address {
         IpAddr::V4(address) => arp(ARP_REQUEST, mac, Ipv4Addr::UNSPECIFIED, NOBODY, address),
@@ -51,8 +51,8 @@ pub(super) fn probe(mac: Mac, address: IpAddr) -> Vec<u8> {
     }
 }
 
-/// The statement "I have this address", in every form that makes some neighbour believe it: some
-/// update their cache on ARP requests only, others on replies only.
+/// Gratuitous ARP, or a neighbour advertisement. ARP is sent as both request and reply, because some
+/// neighbours update their cache on only one of them.
 pub(super) fn announcements(mac: Mac, address: IpAddr) -> Vec<Vec<u8>> {
     match address {
         IpAddr::V4(address) => vec![
@@ -132,13 +132,13 @@ fn checksum(from: Ipv6Addr, to: Ipv6Addr, body: &[u8]) -> u16 {
 /// What a frame says about one address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Sighting {
-    /// This machine has the address, or behaves as if.
+    /// The machine with this hardware address uses the address.
     Claimed(Mac),
-    /// This machine is about to take the address and asks whether it may.
+    /// The machine with this hardware address is probing for it.
     Probed(Mac),
 }
 
-/// Reads what `frame` says about `address`; `None` when nothing, or when it is malformed.
+/// Parses `frame`; `None` if it is malformed or not about `address`.
 pub(super) fn sighting(frame: &[u8], address: IpAddr) -> Option<Sighting> {
     let seen = match address {
         IpAddr::V4(address) => sighting_arp(frame, address),

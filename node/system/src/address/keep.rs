@@ -1,4 +1,4 @@
-//! What is done about an address that is held, from what looks at the machine find. Pure.
+//! Decides when to re-add or re-announce a held address, from snapshots of the network. No I/O.
 
 use std::time::Duration;
 
@@ -6,60 +6,58 @@ use tokio::time::Instant;
 
 use super::error::DeviceState;
 
-/// Whoever was away, or could not hear the others, for longer than this asks before it takes its
-/// address again: somebody else may have it by now.
+/// After the address was absent, or its link down, for this long, probe before re-adding it: another machine
+/// may have it by now.
 const ASK_AFTER: Duration = Duration::from_secs(1);
-/// How long the server's own address of the same subnet is waited for. Who comes first is the source of
-/// the server's own connections, and takes the others with it when it goes.
+/// How long to wait for the server's own address in the subnet to return first. The first address is the
+/// source of outgoing connections, and its removal removes the others.
 const OWN_FIRST: Duration = Duration::from_secs(1);
 
-/// What one look has found.
+/// The state of the address in one snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Seen {
-    /// What keeps the interface from carrying the address.
+    /// Why the interface cannot carry the address.
     pub(super) lacks: Option<DeviceState>,
-    /// The address is on it.
+    /// The address is on the interface.
     pub(super) present: bool,
-    /// So is another one of the same subnet.
+    /// The interface has another address in the same subnet.
     pub(super) others: bool,
 }
 
-/// What is to be done now.
+/// The action to take now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Step {
-    /// Nothing.
     Rest,
-    /// The interface carries the address again: tell the neighbours.
+    /// The link is back: announce the address.
     Announce,
-    /// Somebody removed the address: put it back.
+    /// Another program removed the address: add it again.
     PutBack {
-        /// Ask first whether another machine answers for it.
+        /// Probe for a duplicate first.
         ask: bool,
     },
 }
 
-/// What is remembered from one look to the next.
+/// State kept between snapshots.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Past {
-    /// Since when the interface has carried nothing.
+    /// Since when the link has been down.
     pub(super) dark: Option<Instant>,
     absent: Option<Instant>,
     had_others: bool,
 }
 
 impl Past {
-    /// Whether the address was on its interface at the last look: who does not have it does not speak
-    /// for it.
+    /// Whether the address was on its interface in the last snapshot. It is announced only then.
     pub(super) fn is_in_place(&self) -> bool {
         self.absent.is_none()
     }
 
-    /// It has been put back.
+    /// Records that the address was added again.
     pub(super) fn put_back(&mut self) {
         self.absent = None;
     }
 
-    /// Takes one look.
+    /// Processes one snapshot.
     pub(super) fn next(&mut self, seen: Seen, now: Instant) -> Step {
         let dark = self.dark;
         self.dark = seen.lacks.is_some().then(|| dark.unwrap_or(now));
@@ -68,7 +66,7 @@ impl Past {
             self.had_others = seen.others;
             return if dark.is_some() && seen.lacks.is_none() { Step::Announce } else { Step::Rest };
         }
-        // Whoever could not hear the others was as good as away.
+        // Time with the link down counts as absence: no conflict could be heard.
         let since = self.absent.or(dark).unwrap_or(now);
         self.absent = Some(since);
         let away = now - since;
@@ -89,7 +87,7 @@ mod tests {
     const NO_CABLE: Seen = Seen { lacks: Some(DeviceState::NoCarrier), ..UP };
     const NO_DEVICE: Seen = Seen { lacks: Some(DeviceState::Missing), ..ALL_GONE };
 
-    /// What follows a row of looks, each so many milliseconds after the first.
+    /// The steps for a series of snapshots, each with its time in milliseconds.
     fn steps(looks: &[(u64, Seen)]) -> Vec<Step> {
         let (mut past, began) = (Past::default(), Instant::now());
         looks.iter().map(|(at, seen)| past.next(*seen, began + Duration::from_millis(*at))).collect()

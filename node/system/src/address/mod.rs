@@ -1,23 +1,23 @@
-//! Floating addresses: found their interface, checked for duplicates, added, announced,
-//! watched, removed. Directly over netlink and packet sockets; no other program is called.
+//! Floating IP addresses: interface selection, duplicate detection, adding, announcing, watching and
+//! removing. Uses netlink and packet sockets directly, and no other program.
 //!
-//! The order in which a caller uses it:
+//! The order of calls:
 //!
-//! 1. [`plan`] chooses the interface and refuses an address that the server has already.
-//! 2. [`probe_duplicate`] asks the link whether anybody answers for it (about 40 ms).
-//! 3. The caller *records* the [`HeldAddress`] where the guard finds it: from here on it counts as
-//!    Tasuki's, whatever dies.
-//! 4. [`acquire`] adds and announces it. It refuses an address that is there (then the record is
-//!    taken back: the address is somebody else's).
-//! 5. [`watch`] repeats the announcement, and keeps the address in its place whatever happens to its
-//!    interface. What is missing meanwhile, and before a start, [`Network::missing`] says.
+//! 1. [`plan`] chooses the interface, and refuses an address that the server already has.
+//! 2. [`probe_duplicate`] checks that no other machine answers for it (about 40 ms).
+//! 3. The caller *records* the [`HeldAddress`] where the guard finds it. From then on it counts as Tasuki's,
+//!    whichever process crashes.
+//! 4. [`acquire`] adds and announces it. If the address is present already, it is not Tasuki's: the call
+//!    fails, and the caller removes the record.
+//! 5. [`watch`] repeats the announcement, and restores the address whatever happens to its interface.
+//!    [`Network::missing`] reports a missing link or interface, also before a start.
 //! 6. [`release`], or in the guard [`remove_now`], removes exactly what was recorded.
 //!
-//! A restarted node finds its records, asks [`is_present`] and calls [`watch`] again: nothing is
-//! removed or added (R6). Loopback addresses pass through all steps and change nothing.
+//! A restarted node reads its records, checks [`is_present`] and calls [`watch`] again, without removing or
+//! adding anything (R6). Loopback addresses pass through all steps and change nothing.
 //!
-//! All functions but the probe and the watch are synchronous and take well below a millisecond,
-//! unless another program keeps the kernel's network configuration locked.
+//! All functions but the probe and the watch are synchronous and take well under a millisecond, unless
+//! another program holds the kernel's network configuration lock.
 
 mod clones;
 mod error;
@@ -53,29 +53,26 @@ use self::{
 /// A floating address as configured for this server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AddressSpec {
-    /// The address.
     pub address: IpAddr,
     /// Its prefix length, in bits.
     pub prefix: u8,
-    /// The interface; the one that carries the subnet when not given.
+    /// The interface. By default, the one that carries the subnet.
     pub device: Option<String>,
-    /// What it is to be called there: `web` for `eth0:web`. Only IPv4 has such names.
+    /// The label's suffix: `web` for `eth0:web`. IPv4 only.
     pub label: Option<String>,
 }
 
-/// A floating address on its interface: what is recorded, and what is removed.
+/// A floating IP address with its interface, as it is recorded and later removed.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct HeldAddress {
-    /// The address.
     pub address: IpAddr,
     /// Its prefix length, in bits.
     pub prefix: u8,
-    /// The interface.
     pub device: String,
     /// A loopback address: every machine has it, so it is never added, announced or removed.
     #[serde(default)]
     pub loopback: bool,
-    /// What it is called there, when that is not the interface's own name.
+    /// The full label, if it differs from the interface's name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub label: Option<String>,
 }
@@ -83,8 +80,7 @@ pub struct HeldAddress {
 /// Chooses the interface for an address. Changes nothing.
 ///
 /// # Errors
-/// When no usable interface fits, when the address can be no host's, and when this machine has it
-/// already: that one is never taken over.
+/// If no usable interface fits, the address is not a host address, or this machine has it already.
 pub fn plan(spec: &AddressSpec) -> Result<HeldAddress, AddressError> {
     let mut netlink = Netlink::open()?;
     plan::choose(spec, &netlink.links()?, &netlink.addresses()?)
@@ -93,8 +89,8 @@ pub fn plan(spec: &AddressSpec) -> Result<HeldAddress, AddressError> {
 /// Adds the address to its interface and announces it.
 ///
 /// # Errors
-/// [`AddressError::AlreadyConfigured`] when it is there: it is not Tasuki's then, or it is and
-/// [`is_present`] was not asked first. On every error nothing was added.
+/// [`AddressError::AlreadyConfigured`] if it is present: either it is not Tasuki's, or the caller did not
+/// check [`is_present`]. After any error, nothing has been added.
 pub fn acquire(held: &HeldAddress) -> Result<(), AddressError> {
     if held.loopback {
         return Ok(());
@@ -102,7 +98,7 @@ pub fn acquire(held: &HeldAddress) -> Result<(), AddressError> {
     let mut netlink = Netlink::open()?;
     let link = find_link(&mut netlink, &held.device)?;
     plan::usable(&link)?;
-    // Before the address is added: without the right to announce it, it must not be taken.
+    // Opened first: an address that cannot be announced must not be added.
     let socket = PacketSocket::open(&link, held.address)?;
     netlink
         .add(link.index, held.address, held.prefix, held.label.as_deref())
@@ -136,11 +132,11 @@ pub fn announce(held: &HeldAddress) -> Result<(), AddressError> {
     }
 }
 
-/// Whether the address is on its interface, with the prefix it was given. Always so for a
-/// loopback address: only the caller's record says whether that one is held.
+/// Whether the address is on its interface, with the same prefix. Always true for a loopback address, where
+/// only the caller's record tells whether it is held.
 ///
 /// # Errors
-/// When the kernel cannot be asked.
+/// If netlink fails.
 pub fn is_present(held: &HeldAddress) -> Result<bool, AddressError> {
     if held.loopback {
         return Ok(true);
@@ -151,19 +147,19 @@ pub fn is_present(held: &HeldAddress) -> Result<bool, AddressError> {
     Ok(find_held(held, &links, &addresses).is_some())
 }
 
-/// Removes an address; one that is not there (any more) is fine.
+/// Removes an address. Succeeds if it is absent.
 ///
 /// # Errors
-/// When the kernel does not remove it.
+/// If the kernel refuses.
 pub fn release(held: &HeldAddress) -> Result<(), AddressError> {
     remove_now(std::slice::from_ref(held))
 }
 
-/// Removes these addresses, and nothing else; those that are not there are fine. Synchronous and
-/// without allocation of threads or tasks, for the guard.
+/// Removes exactly these addresses, skipping absent ones. Synchronous, and starts no thread or task, because
+/// the guard calls it.
 ///
 /// # Errors
-/// The first one met, after all have been tried.
+/// The first error, after all addresses have been tried.
 pub fn remove_now(held: &[HeldAddress]) -> Result<(), AddressError> {
     if held.iter().all(|one| one.loopback) {
         return Ok(());
@@ -180,18 +176,18 @@ pub fn remove_now(held: &[HeldAddress]) -> Result<(), AddressError> {
     outcome
 }
 
-/// Whether an interface could carry traffic now.
+/// Checks that an interface can carry traffic.
 ///
 /// # Errors
-/// With what it lacks: itself, or a link.
+/// If it is missing, down or has no carrier.
 pub fn linked(device: &str) -> Result<(), AddressError> {
     plan::usable(&find_link(&mut Netlink::open()?, device)?)
 }
 
-/// The interface that has an address, whoever put it there; nothing where this machine does not have it.
+/// The interface that has an address, added by Tasuki or not; `None` if this machine does not have it.
 ///
 /// # Errors
-/// When the kernel cannot be asked.
+/// If netlink fails.
 pub fn home_of(address: IpAddr) -> Result<Option<String>, AddressError> {
     let mut netlink = Netlink::open()?;
     let links = netlink.links()?;
@@ -210,8 +206,8 @@ fn remove_one(
     found: &Configured,
     before: &[Configured],
 ) -> Result<(), AddressError> {
-    // When the floating address was the first of its IPv4 subnet, the kernel takes later ones away
-    // with it. They are not ours: they stay, or come back.
+    // Removing the primary address of an IPv4 subnet also removes the secondary ones. They are not ours, so
+    // they are promoted or added again.
     let dependent: Vec<&Configured> = before
         .iter()
         .filter(|other| {
@@ -232,17 +228,17 @@ fn remove_one(
     for other in dependent {
         match netlink.add(other.index, other.address, other.prefix, other.label.as_deref()) {
             Ok(()) => {
-                tracing::info!(address = %other.address, "put back what left with the floating address")
+                tracing::info!(address = %other.address, "restored an address that was removed with the floating IP address")
             }
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
-            Err(error) => return Err(AddressError::kernel("put back the server's own address", error)),
+            Err(error) => return Err(AddressError::kernel("restore the server's own address", error)),
         }
     }
     Ok(())
 }
 
-/// While it lives, the kernel has the next address of a subnet take the place of the first one that goes.
-/// Otherwise an interface loses its last address for a moment, and its routes with it.
+/// Enables `promote_secondaries` until dropped. Without it, the interface briefly loses its last address, and
+/// its routes with it.
 struct Promoting {
     setting: String,
     before: Option<String>,
@@ -291,7 +287,7 @@ fn refused(held: &HeldAddress, error: io::Error) -> AddressError {
         Some(nix::libc::EACCES) if held.address.is_ipv6() => AddressError::Unsuitable {
             address: held.address,
             prefix: held.prefix,
-            reason: "IPv6 is switched off on its interface",
+            reason: "IPv6 is disabled on its interface",
         },
         _ => AddressError::kernel("add the address", error),
     }

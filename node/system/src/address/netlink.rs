@@ -1,7 +1,7 @@
-//! The netlink requests that addresses and their routes need, blocking, without a task or a thread behind them:
-//! the guard removes addresses when nothing else of Tasuki works any more.
+//! Blocking netlink requests for addresses and routes. They need no task or thread, because the guard must
+//! remove addresses when nothing else of Tasuki works.
 //!
-//! Only the fields that are used are read; what a newer kernel adds is skipped, never an error.
+//! Only the fields in use are parsed. Attributes of newer kernels are skipped.
 
 use std::{
     io,
@@ -40,7 +40,7 @@ const IFA_F_SECONDARY: u32 = 0x01;
 const IFA_F_NODAD: u32 = 0x02;
 const ARPHRD_ETHER: u16 = 1;
 
-// Of linux/rtnetlink.h: the head of a route, and its attributes.
+// From linux/rtnetlink.h: the size of rtmsg, and route attributes.
 const ROUTE_HEADER: usize = 12;
 const RTA_DST: u16 = 1;
 const RTA_OIF: u16 = 4;
@@ -66,10 +66,9 @@ pub(super) struct Configured {
     pub(super) index: u32,
     pub(super) address: IpAddr,
     pub(super) prefix: u8,
-    /// IPv4: another address of the same subnet came first, and takes this one with it when it
-    /// goes.
+    /// IPv4: a secondary address, which is removed with the subnet's primary one.
     pub(super) secondary: bool,
-    /// IPv4: what it is called, which is the interface's own name where nobody said anything.
+    /// IPv4: its label, by default the interface's name.
     pub(super) label: Option<String>,
 }
 
@@ -133,8 +132,8 @@ impl Netlink {
                 }
             }
             IpAddr::V6(_) => {
-                // The duplicate check has been made already: the kernel's own would cost a second
-                // or more, during which the address cannot be used.
+                // We have checked for duplicates already. The kernel's check would leave the address unusable
+                // for a second or more.
                 put_attribute(&mut body, IFA_FLAGS, &IFA_F_NODAD.to_ne_bytes());
                 // Preferred for zero seconds, valid for ever: the server's own connections must not
                 // choose as their source an address that is going to leave.
@@ -153,15 +152,14 @@ impl Netlink {
         self.request(libc::RTM_DELADDR, libc::NLM_F_ACK, &body).map(|_| ())
     }
 
-    /// All routes of IPv4 in the main table that leave from an address of their own.
+    /// All IPv4 routes in the main table that have a preferred source.
     pub(super) fn routes(&mut self) -> Result<Vec<Routed>, AddressError> {
         let messages = self.dump(libc::RTM_GETROUTE, "list routes")?;
         let routes = messages.iter().filter(|(kind, _)| *kind == libc::RTM_NEWROUTE);
         Ok(routes.filter_map(|(_, body)| read_route(body)).collect())
     }
 
-    /// Adds a route; fails with [`io::ErrorKind::AlreadyExists`] when there is one to the same place with the
-    /// same metric.
+    /// Adds a route; fails with [`io::ErrorKind::AlreadyExists`] if one has the same destination and metric.
     pub(super) fn add_route(&mut self, route: &Routed) -> io::Result<()> {
         let flags = libc::NLM_F_ACK | libc::NLM_F_CREATE | libc::NLM_F_EXCL;
         self.request(libc::RTM_NEWROUTE, flags, &route_body(route)).map(|_| ())
@@ -190,7 +188,7 @@ impl Netlink {
         self.request(libc::RTM_DELROUTE, libc::NLM_F_ACK, &route_body(route)).map(|_| ())
     }
 
-    /// A dump that was not torn by a change in its middle.
+    /// Dumps a list, and retries if it changed during the dump.
     fn dump(&mut self, kind: u16, what: &'static str) -> Result<Vec<Kinded>, AddressError> {
         let body = [0; LINK_HEADER]; // also long enough for addresses: family "any"
         for _ in 0..16 {
@@ -268,7 +266,7 @@ impl Changes {
         Ok(Self { fd })
     }
 
-    /// Reads all that is waiting: the caller looks for itself, a message is only a hint.
+    /// Discards all pending messages. They are only a signal to take a new snapshot.
     pub(super) fn drain(&self) -> io::Result<()> {
         let mut buffer = vec![0; 1 << 14];
         loop {
@@ -459,7 +457,7 @@ fn read_address(body: &[u8]) -> Option<Configured> {
     Some(Configured { index, address: local.or(peer)?, prefix, secondary, label })
 }
 
-/// A text that ends with a zero byte.
+/// A NUL-terminated string.
 fn read_text(value: &[u8]) -> String {
     let text = value.split(|byte| *byte == 0).next().unwrap_or_default();
     String::from_utf8_lossy(text).into_owned()

@@ -1,5 +1,5 @@
-//! The interfaces and addresses of this machine, followed once for all that look after an address: a
-//! hundred of them cost no more questions to the kernel than one.
+//! Tracks this machine's interfaces and addresses in one task for all floating IP addresses, so that a
+//! hundred cost no more netlink requests than one.
 
 use std::{
     os::fd::{AsFd, OwnedFd},
@@ -28,19 +28,19 @@ use super::{
     plan, subnet,
 };
 
-/// The kernel's message about a lost carrier may come a second late; its answer to a question is
-/// right at once.
+/// Polling interval. The kernel's notification of a lost carrier may be a second late, but a query is
+/// accurate at once.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
-/// The kernel tells of links once a second at most. Until it may speak again it is asked so often, where somebody
-/// has to know of a lost carrier at once.
+/// The kernel reports link changes at most once a second. Polling interval during that time, while a link has
+/// subscribers.
 const LOOK_CLOSELY_EVERY: Duration = Duration::from_millis(25);
 const HELD_BACK: Duration = Duration::from_millis(1100);
-/// Changes that come together are looked at together.
+/// Minimum time between snapshots, which coalesces bursts of changes.
 const AT_MOST_EVERY: Duration = Duration::from_millis(5);
-/// How long an interface may be without a carrier, or gone, before that is said.
+/// How long an interface may be missing or without a carrier before that is reported.
 const GRACE: Duration = Duration::from_millis(200);
 
-/// What there was at one look.
+/// A snapshot of the interfaces and addresses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Sight {
     pub(super) links: Vec<Link>,
@@ -57,7 +57,7 @@ impl Sight {
         self.links.iter().find(|link| link.name == device)
     }
 
-    /// How an address does that is held here.
+    /// The state of a held address.
     pub(super) fn of(&self, held: &HeldAddress) -> Seen {
         let link = self.link(&held.device);
         let others = self.addresses.iter().any(|other| {
@@ -72,7 +72,7 @@ impl Sight {
         }
     }
 
-    /// What keeps this machine from carrying the address, for people.
+    /// A message that says why this machine cannot carry the address.
     fn missing(&self, spec: &AddressSpec) -> Option<String> {
         let here = self.addresses.iter().find(|one| one.address == spec.address);
         let here = here.and_then(|one| self.links.iter().find(|link| link.index == one.index));
@@ -88,16 +88,16 @@ impl Sight {
     }
 }
 
-/// Follows the machine's network; clones share what does it, which ends with the last of them.
+/// Tracks the machine's network. Clones share one task, which ends with the last of them.
 #[derive(Clone, Debug)]
 pub struct Network {
     sight: watch::Receiver<Option<Arc<Sight>>>,
-    /// How many follow a link.
+    /// The number of link subscribers.
     closely: Arc<AtomicUsize>,
     _follower: Arc<Follower>,
 }
 
-/// Somebody follows a link.
+/// Counts as a link subscriber until dropped.
 struct Closely(Arc<AtomicUsize>);
 
 impl Closely {
@@ -123,12 +123,15 @@ impl Drop for Follower {
 }
 
 impl Network {
-    /// Begins to follow it. Needs a tokio runtime.
+    /// Starts tracking. Needs a tokio runtime.
     #[must_use]
     pub fn follow() -> Self {
-        // Before the first look, so that no change falls between the two.
-        let changes =
-            changes().inspect_err(|error| tracing::warn!(%error, "the network is only polled")).ok();
+        // Subscribe before the first snapshot, so that no change is missed.
+        let changes = changes()
+            .inspect_err(
+                |error| tracing::warn!(%error, "no netlink notifications; polling the network instead"),
+            )
+            .ok();
         let (show, sight) = watch::channel(Sight::take().ok().map(Arc::new));
         let closely = Arc::new(AtomicUsize::new(0));
         let followed = closely.clone();
@@ -143,7 +146,7 @@ impl Network {
                 };
                 let held_back = told.is_some_and(|told| told.elapsed() < HELD_BACK);
                 let closely = held_back && followed.load(Ordering::Relaxed) > 0;
-                // Either way it is looked at.
+                // A snapshot follows, with or without a notification.
                 if timeout(if closely { LOOK_CLOSELY_EVERY } else { LOOK_EVERY }, change).await.is_ok() {
                     told = Some(Instant::now());
                 }
@@ -158,7 +161,7 @@ impl Network {
                             news
                         });
                     }
-                    Ok(Err(error)) => tracing::warn!(%error, "cannot look at the network"),
+                    Ok(Err(error)) => tracing::warn!(%error, "cannot list network interfaces and addresses"),
                     Err(_) => return, // the runtime ends
                 }
                 sleep(AT_MOST_EVERY).await;
@@ -167,20 +170,19 @@ impl Network {
         Self { sight, closely, _follower: Arc::new(Follower(follower)) }
     }
 
-    /// What there was at the last look; nothing when there has been none.
+    /// The latest snapshot, if any.
     pub(super) fn sight(&mut self) -> Option<Arc<Sight>> {
         self.sight.borrow_and_update().clone()
     }
 
-    /// Resolves when something has changed since it was last asked.
+    /// Resolves when there is a snapshot that this handle has not seen.
     pub async fn changed(&mut self) {
         if self.sight.changed().await.is_err() {
             std::future::pending::<()>().await; // the runtime ends
         }
     }
 
-    /// Whether an interface has a link, as that changes; followed for as long as the receiver lives. Needs a tokio
-    /// runtime.
+    /// Tracks whether an interface has a link, for as long as the receiver lives. Needs a tokio runtime.
     #[must_use]
     pub fn linked(&self, device: &str) -> watch::Receiver<bool> {
         let (mut network, device) = (self.clone(), device.to_owned());
@@ -204,9 +206,9 @@ impl Network {
         linked
     }
 
-    /// What this machine lacks to carry the address, whether it holds it or not: a cable, an interface.
-    /// Right at once, and followed for as long as the receiver lives. Changes nothing. A loss is told
-    /// when it has lasted a moment, a return at once.
+    /// Tracks why this machine cannot carry the address (no carrier, no interface), held or not, for as long
+    /// as the receiver lives. The initial value is current. A later loss is reported after a short grace
+    /// period, and a recovery at once.
     #[must_use]
     pub fn missing(&self, spec: &AddressSpec) -> watch::Receiver<Option<String>> {
         let (mut network, spec) = (self.clone(), spec.clone());
@@ -249,11 +251,11 @@ impl Network {
 fn changes() -> Result<(Changes, AsyncFd<OwnedFd>), AddressError> {
     let changes = Changes::open()?;
     let ready = changes.as_fd().try_clone_to_owned().and_then(readable);
-    let ready = ready.map_err(|error| AddressError::kernel("follow the network", error))?;
+    let ready = ready.map_err(|error| AddressError::kernel("subscribe to network changes", error))?;
     Ok((changes, ready))
 }
 
-/// Resolves when the kernel says that something has happened to an interface or an address.
+/// Resolves when the kernel reports a change of an interface or an address.
 async fn changed(changes: &Changes, ready: &AsyncFd<OwnedFd>) {
     let said = match ready.readable().await {
         Ok(mut ready) => {
@@ -264,7 +266,7 @@ async fn changed(changes: &Changes, ready: &AsyncFd<OwnedFd>) {
         Err(error) => Err(error),
     };
     if let Err(error) = said {
-        tracing::debug!(%error, "no more messages from the kernel");
-        std::future::pending::<()>().await; // until it is looked at by itself
+        tracing::debug!(%error, "netlink notifications have stopped");
+        std::future::pending::<()>().await; // polling continues
     }
 }

@@ -1,5 +1,5 @@
-//! A socket on one interface that sends and receives whole frames about one address, and no
-//! others: a filter in the kernel keeps the rest away from this process.
+//! A packet socket on one interface for the frames about one address. A BPF filter drops other traffic in the
+//! kernel.
 
 use std::{
     io::{self, Read, Write},
@@ -22,7 +22,6 @@ use super::{
     netlink::Link,
 };
 
-/// See the module.
 pub(super) struct PacketSocket {
     socket: Socket,
     address: IpAddr,
@@ -30,7 +29,7 @@ pub(super) struct PacketSocket {
 }
 
 impl PacketSocket {
-    /// Opens it on `link`; `None` when the link has no neighbours that could be asked or told.
+    /// `None` if the link uses neither ARP nor neighbour discovery.
     pub(super) fn open(link: &Link, address: IpAddr) -> Result<Option<Self>, AddressError> {
         let Some(mac) = link.mac else { return Ok(None) };
         let open = || -> io::Result<Socket> {
@@ -45,7 +44,7 @@ impl PacketSocket {
         Ok(Some(Self { socket, address, mac }))
     }
 
-    /// Asks whether anybody has the address.
+    /// Sends a duplicate address probe.
     pub(super) fn probe(&self) -> io::Result<()> {
         self.send(&frame::probe(self.mac, self.address))
     }
@@ -55,13 +54,12 @@ impl PacketSocket {
         self.send(&[&frame::probe(self.mac, self.address), padding].concat())
     }
 
-    /// Says that this machine has the address.
+    /// Announces that this machine has the address.
     pub(super) fn announce(&self) -> io::Result<()> {
         frame::announcements(self.mac, self.address).iter().try_for_each(|frame| self.send(frame))
     }
 
-    /// The next thing heard about the address, own frames included; `WouldBlock` when there is
-    /// none.
+    /// The next probe or claim of the address, including our own; `WouldBlock` if there is none.
     pub(super) fn hear(&self) -> io::Result<Sighting> {
         let mut buffer = [0; 256];
         loop {
@@ -75,7 +73,7 @@ impl PacketSocket {
     fn send(&self, frame: &[u8]) -> io::Result<()> {
         match (&self.socket).write(frame) {
             Ok(_) => Ok(()),
-            // A full queue loses one of several frames: as on the wire.
+            // A full queue is packet loss, which the repetitions cover.
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(()),
             Err(error) if error.raw_os_error() == Some(libc::ENOBUFS) => Ok(()),
             Err(error) => Err(error),
@@ -112,7 +110,7 @@ impl Listener {
         }
     }
 
-    /// Waits for the next thing heard about the address, own frames included.
+    /// Waits for the next probe or claim of the address, including our own.
     pub(super) async fn hear(&self) -> io::Result<Sighting> {
         loop {
             let mut ready = self.ready.readable().await?;
@@ -123,14 +121,14 @@ impl Listener {
     }
 }
 
-/// Drops a packet socket on another thread: the kernel makes whoever closes one wait for several
-/// milliseconds, which would be time without service.
+/// Drops a packet socket on another thread: closing one blocks for several milliseconds, which would add to
+/// the downtime.
 pub(super) fn close_elsewhere<T: Send + 'static>(socket: T) {
-    // Where no thread can be had, it is dropped here.
+    // If no thread can be started, it is dropped here.
     let _ = std::thread::Builder::new().name("close".to_owned()).spawn(move || drop(socket));
 }
 
-/// Keeps frames that can say something about `address` (offsets: see `frame`).
+/// Passes the frames that may concern `address` (offsets: see `frame`).
 fn filter(address: IpAddr) -> Vec<SockFilter> {
     const LOAD_BYTE: u16 = (libc::BPF_LD | libc::BPF_B | libc::BPF_ABS) as u16;
     const LOAD_WORD: u16 = (libc::BPF_LD | libc::BPF_W | libc::BPF_ABS) as u16;
@@ -138,7 +136,7 @@ fn filter(address: IpAddr) -> Vec<SockFilter> {
     const RETURN: u16 = (libc::BPF_RET | libc::BPF_K) as u16;
     let step = SockFilter::new;
     match address {
-        // The ARP sender's or the target's address is it.
+        // ARP with this sender or target address.
         IpAddr::V4(v4) => vec![
             step(LOAD_WORD, 0, 0, 28),
             step(EQUAL, 2, 0, u32::from(v4)),

@@ -1,4 +1,4 @@
-//! Which interface a floating address belongs on. Pure: it looks at lists, not at the machine.
+//! Chooses the interface for a floating IP address, from lists of links and addresses. No I/O.
 
 use std::net::IpAddr;
 
@@ -57,7 +57,7 @@ pub(super) fn usable(link: &Link) -> Result<(), AddressError> {
     lacks(link).map(unusable).map_or(Ok(()), Err)
 }
 
-/// What keeps `link` from carrying traffic now.
+/// Why `link` cannot carry traffic now.
 pub(super) fn lacks(link: &Link) -> Option<DeviceState> {
     match link {
         Link { up: false, .. } => Some(DeviceState::Down),
@@ -91,7 +91,7 @@ fn name_of(index: u32, links: &[Link]) -> String {
         .map_or_else(|| format!("interface {index}"), |link| link.name.clone())
 }
 
-/// The addresses there are, of the family in question, for an error's text.
+/// Lists the configured addresses of the same family, for an error message.
 fn describe(address: IpAddr, links: &[Link], addresses: &[Configured]) -> String {
     let there: Vec<String> = addresses
         .iter()

@@ -1,5 +1,5 @@
-//! Asks the link whether another machine has the address, before it is added (RFC 5227, RFC 4862
-//! in a hurry: three probes 10 ms apart, since the link is local and a clean move has 100 ms).
+//! Duplicate address detection before an address is added: RFC 5227 and RFC 4862, shortened to three probes
+//! 10 ms apart, since the link is local and a switchover has 100 ms.
 
 use std::{io, time::Duration};
 
@@ -17,7 +17,7 @@ use super::{
 
 const PROBES: u32 = 3;
 const BETWEEN_PROBES: Duration = Duration::from_millis(10);
-/// How long after the last probe an answer is still waited for.
+/// How long to wait for an answer after the last probe.
 const LAST_ANSWER: Duration = Duration::from_millis(20);
 
 /// Fails with [`AddressError::Duplicate`] when another machine answers for the address, or is about
@@ -46,7 +46,7 @@ pub async fn probe_duplicate(held: &HeldAddress) -> Result<(), AddressError> {
         }
         let heard = match timeout_at(until, stranger(&listener, &own)).await {
             Ok(heard) => Some(heard.map_err(kernel)?),
-            // On a busy machine the time may be over before this task ran: what has arrived counts.
+            // On a busy machine the timeout may expire before this task runs, so read what has arrived.
             Err(_) => stranger_waiting(&listener.socket, &own).map_err(kernel)?,
         };
         if let Some(mac) = heard {
@@ -73,7 +73,7 @@ async fn stranger(listener: &Listener, own: &[Mac]) -> io::Result<Mac> {
     }
 }
 
-/// Reads what is waiting, up to the first sighting of a stranger.
+/// Reads pending frames, up to the first sighting from another machine.
 fn stranger_waiting(socket: &PacketSocket, own: &[Mac]) -> io::Result<Option<Mac>> {
     loop {
         match socket.hear() {

@@ -1,5 +1,5 @@
-//! Routes that leave from a floating address. When that address goes, whoever takes it away, the kernel takes
-//! its routes with it: nothing of them is left for the guard.
+//! Routes whose source is a floating IP address. The kernel removes them with the address, so the guard need
+//! not.
 
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -9,16 +9,15 @@ use super::{
     subnet,
 };
 
-/// A route of IPv4 in the main table.
+/// An IPv4 route in the main table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Route {
-    /// The subnet that it leads to, and its prefix length.
+    /// The destination subnet and its prefix length.
     pub to: (Ipv4Addr, u8),
-    /// The address from which it leaves; it has to be on this machine.
+    /// The preferred source address, which must be on this machine.
     pub source: Ipv4Addr,
-    /// The router.
+    /// The gateway.
     pub via: Option<Ipv4Addr>,
-    /// Its metric.
     pub metric: Option<u32>,
 }
 
@@ -36,10 +35,10 @@ impl Route {
         Ok(true)
     }
 
-    /// Removes it; one that is not there is fine.
+    /// Removes it. Succeeds if it is absent.
     ///
     /// # Errors
-    /// When the kernel does not remove it.
+    /// If the kernel refuses.
     pub fn remove(&self) -> Result<(), AddressError> {
         let mut netlink = Netlink::open()?;
         let found = netlink.routes()?.into_iter().find(|one| one.route == *self);
@@ -51,10 +50,10 @@ impl Route {
         }
     }
 
-    /// Whether it is there.
+    /// Whether the route exists.
     ///
     /// # Errors
-    /// When the kernel cannot be asked.
+    /// If netlink fails.
     pub fn is_present(&self) -> Result<bool, AddressError> {
         Ok(Netlink::open()?.routes()?.iter().any(|one| one.route == *self))
     }

@@ -13,22 +13,22 @@ pub(super) fn same_subnet(one: IpAddr, other: IpAddr, prefix: u8) -> bool {
     }
 }
 
-/// The address that reaches every host of the subnet, where the subnet is wide enough to have one.
+/// The subnet's broadcast address; `None` for /31 and /32.
 pub(super) fn broadcast(address: Ipv4Addr, prefix: u8) -> Option<Ipv4Addr> {
     (prefix < 31).then(|| Ipv4Addr::from(u32::from(address) | !mask_v4(prefix)))
 }
 
-/// Whether nothing leaves the machine for this address, so that there is nothing to add or announce.
+/// A loopback address needs no adding or announcing.
 pub(super) fn is_loopback(address: IpAddr) -> bool {
     address.is_loopback()
 }
 
-/// Refuses what can never be one host's address.
+/// Refuses addresses that cannot be a host's.
 pub(super) fn check(address: IpAddr, prefix: u8) -> Result<(), AddressError> {
     let reason = match address {
         IpAddr::V4(_) if prefix > 32 => Some("an IPv4 prefix is at most 32"),
         IpAddr::V6(_) if prefix > 128 => Some("an IPv6 prefix is at most 128"),
-        _ if prefix == 0 => Some("a prefix of 0 is no subnet"),
+        _ if prefix == 0 => Some("the prefix length must not be 0"),
         _ if address.is_unspecified() => Some("it is the unspecified address"),
         _ if address.is_multicast() => Some("it is a multicast address"),
         IpAddr::V4(v4) if v4.is_broadcast() => Some("it is the broadcast address"),
@@ -36,7 +36,7 @@ pub(super) fn check(address: IpAddr, prefix: u8) -> Result<(), AddressError> {
             Some("it is the broadcast address of its subnet")
         }
         IpAddr::V4(v4) if !v4.is_loopback() && prefix < 31 && u32::from(v4) & !mask_v4(prefix) == 0 => {
-            Some("it is the subnet's own address")
+            Some("it is the network address of its subnet")
         }
         IpAddr::V6(v6) if v6.to_ipv4_mapped().is_some() => Some("it is an IPv4 address written as IPv6"),
         IpAddr::V6(v6) if prefix < 127 && u128::from(v6) & !mask_v6(prefix) == 0 => {

@@ -1,11 +1,10 @@
-//! Looks after an address that is held: repeats its announcement, puts it back when somebody removes it
-//! or makes its interface anew, and gives it up when another machine announces it.
+//! Watches a held address: repeats its announcement, restores it when it is removed or its interface is
+//! recreated, and drops it when another machine announces it.
 //!
-//! Neighbours' caches, and switches, are told again and again, because one announcement may be lost
-//! and because a cable that was out has told nobody (a stale cache keeps a service away for
-//! minutes). While the address is new, two servers may speak for it: the new owner, and an old one
-//! that was frozen and has not noticed yet that its lease is over. The new one then stays and
-//! announces at once; the old one, which has had it for longer, drops it at once (R39).
+//! Announcements are repeated because one may be lost or sent while the link is down, and a stale cache makes
+//! a service unreachable for minutes. After a takeover two servers may claim the address: the new owner, and
+//! an old one that was paused and has not yet noticed that its lease expired. The new owner defends the
+//! address, and the old one drops it at once (R39).
 
 use std::{
     io,
@@ -32,23 +31,23 @@ use super::{
     refused, remove_now,
 };
 
-/// How soon an address that is missing is looked at again when nothing has changed.
+/// Retry interval for a missing address when nothing has changed.
 const TRY_AGAIN: Duration = Duration::from_millis(250);
-/// After that, announcements only serve neighbours that lost or never heard the earlier ones.
+/// Announcement interval after the settling period, for neighbours that missed the earlier ones.
 const ANNOUNCE_FOREVER: Duration = Duration::from_secs(10);
-/// Announcements in answer to a conflict are not closer together than this.
+/// Minimum interval between announcements that answer a conflict.
 const DEFEND_EVERY: Duration = Duration::from_millis(20);
 
-/// How long an address that a lost server still answers for is announced often, and defended.
+/// The settling period for an address that a lost server still answers for.
 const CONTESTED: Duration = Duration::from_secs(600);
 
 /// How an address is watched.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WatchOptions {
-    /// How long the owner is new: it announces often, and answers a conflict by announcing instead
-    /// of dropping. Two leases for an address just acquired, zero for one that was adopted.
+    /// The settling period, during which the owner announces often, and defends the address in a conflict
+    /// instead of dropping it. Two leases for a new address, zero for an adopted one.
     pub settle: Duration,
-    /// Whether a lost server's kernel still answers for it is yet to be found out.
+    /// Probe whether a lost server's kernel still answers for the address.
     pub asks: bool,
 }
 
@@ -59,7 +58,7 @@ impl WatchOptions {
         Self { settle: two_leases, asks: false }
     }
 
-    /// For one that was taken from a lost server without asking who has it.
+    /// For an address taken over from a lost server, without duplicate detection.
     #[must_use]
     pub fn taken_over(two_leases: Duration) -> Self {
         Self { settle: two_leases, asks: true }
@@ -72,8 +71,7 @@ impl WatchOptions {
     }
 }
 
-/// Keeps the watch going; dropped, it ends, and the address stays as it is: nothing puts it back after
-/// that.
+/// Dropping it ends the watch. The address stays, but is no longer restored.
 #[derive(Debug)]
 pub struct Watch {
     task: Option<JoinHandle<()>>,
@@ -82,7 +80,8 @@ pub struct Watch {
     _never: Option<oneshot::Sender<Loss>>,
 }
 
-/// Whether the address may be put back. Held while that is done, so that it is not done after the end.
+/// Whether the address may be restored. Locked during a restore, so that none happens after the watch is
+/// dropped.
 type Ours = Arc<Mutex<bool>>;
 
 impl Drop for Watch {
@@ -94,10 +93,10 @@ impl Drop for Watch {
     }
 }
 
-/// Starts to look after an address that is held. Needs a tokio runtime.
+/// Starts watching a held address. Needs a tokio runtime.
 ///
-/// The receiver resolves when the address is lost; it is gone from here already then. What passes is no
-/// loss: without a carrier the address stays, and what was removed is put back.
+/// The receiver resolves when the address is lost, after it has been removed here. Transient conditions are
+/// not losses: the address stays without a carrier, and is restored if it is removed.
 #[must_use]
 pub fn watch(
     network: &Network,
@@ -121,14 +120,14 @@ pub fn watch(
         burst: Instant::now(),
         announced: None,
     };
-    // Nothing that is said of the address from here on is missed.
+    // Listen before spawning, so that no frame is missed.
     let link = || find_link(&mut Netlink::open()?, &held.device);
     if let Ok(link) = link() {
         watcher.listen_on(Some(&link));
     }
     let network = network.clone();
     let run = async move {
-        // Nobody listening any more is the caller's choice.
+        // The caller may have dropped the receiver.
         let _ = report.send(watcher.run(network).await);
     };
     (Watch { task: Some(tokio::spawn(run)), ours, _never: None }, lost)
@@ -144,7 +143,7 @@ struct Watcher {
     listener: Option<Listener>,
     own: Vec<Mac>,
     started: Instant,
-    /// Since when announcements are frequent.
+    /// The start of the current burst of announcements.
     burst: Instant,
     announced: Option<Instant>,
 }
@@ -158,7 +157,7 @@ impl Drop for Watcher {
 }
 
 impl Watcher {
-    /// Until the address is lost.
+    /// Runs until the address is lost.
     async fn run(mut self, mut network: Network) -> Loss {
         let mut step = self.check(&mut network).await;
         if self.options.asks && step.is_ok() {
@@ -177,7 +176,7 @@ impl Watcher {
                 seen = hear(self.listener.as_ref()) => match seen {
                     Ok(seen) => self.on_sighting(seen),
                     Err(error) => {
-                        // "Network is down" is reported once; the next look says what it means.
+                        // "Network is down" is reported once. The next snapshot shows the cause.
                         tracing::debug!(address = %self.held.address, %error, "listening was interrupted");
                         sleep(DEFEND_EVERY).await;
                         Ok(())
@@ -193,18 +192,18 @@ impl Watcher {
         }
     }
 
-    /// A lost server's kernel answers for the address as long as nobody has taken it off. The clients are then told again
-    /// and again where it is now, for as long as somebody may take to look after that server (R36, R39).
+    /// A lost server's kernel answers for the address until it is removed there. In that case, keep
+    /// announcing for as long as an operator may need to deal with that server (R36, R39).
     async fn ask_for_the_lost(&mut self) {
         self.announce();
         if let Err(error @ AddressError::Duplicate { .. }) = probe_duplicate(&self.held).await {
-            tracing::warn!(%error, "taken over from a server that is lost all the same");
+            tracing::warn!(%error, "the lost server still answers for the address; taking it over regardless");
             self.options.settle = self.options.settle.max(CONTESTED);
             self.announce_anew();
         }
     }
 
-    /// The owner is new: an older one may still speak for the address.
+    /// Whether the previous owner may still claim the address.
     fn is_settling(&self) -> bool {
         self.started.elapsed() < self.options.settle
     }
@@ -214,7 +213,7 @@ impl Watcher {
         if self.own.contains(&mac) {
             return Ok(());
         }
-        // The machine's own hardware addresses may have changed since the last look (bonding).
+        // Our hardware addresses may have changed since the last snapshot (bonding).
         if let Ok(links) = Netlink::open().and_then(|mut netlink| netlink.links()) {
             self.own = own_macs(&links);
             if self.own.contains(&mac) {
@@ -223,7 +222,7 @@ impl Watcher {
         }
         let (address, device) = (self.held.address, self.held.device.clone());
         if self.is_settling() {
-            tracing::warn!(%address, %mac, device, "somebody else announces an address just taken: announcing it again");
+            tracing::warn!(%address, %mac, device, "another host announces a newly acquired address; announcing it again");
             if self.announced.is_none_or(|last| last.elapsed() >= DEFEND_EVERY) {
                 self.announce();
             }
@@ -232,12 +231,12 @@ impl Watcher {
         }
         // Here and not by the caller: nothing may delay it.
         if let Err(error) = remove_now(std::slice::from_ref(&self.held)) {
-            tracing::error!(%address, device, %error, "an address that somebody else announces cannot be removed");
+            tracing::error!(%address, device, %error, "cannot remove an address that another host announces");
         }
         Err(Loss::Conflict { address, mac, device })
     }
 
-    /// Looks at the address and its interface, and does what follows.
+    /// Acts on the latest snapshot.
     async fn check(&mut self, network: &mut Network) -> Result<(), Loss> {
         let Some(sight) = network.sight() else { return Ok(()) };
         self.own = own_macs(&sight.links);
@@ -252,8 +251,8 @@ impl Watcher {
         }
     }
 
-    /// Listens on the interface that has the name now: it may have been made anew, or, as bonds do, have
-    /// taken another hardware address.
+    /// Listens on the interface that has the name now. It may have been recreated or, like a bond, have
+    /// changed its hardware address.
     fn listen_on(&mut self, link: Option<&Link>) {
         let which = |link: &Link| (link.index, link.mac);
         if self.on.as_ref().map(which) == link.map(which) {
@@ -267,12 +266,12 @@ impl Watcher {
             Ok(listener) => (self.listener, self.on) = (listener, link.cloned()),
             Err(error) => {
                 tracing::warn!(address = %self.held.address, %error, "cannot listen on its interface");
-                self.on = None; // tried again at the next look
+                self.on = None; // retried at the next check
             }
         }
     }
 
-    /// Somebody removed the address, or its interface was made anew.
+    /// Restores the address after it was removed or its interface was recreated.
     async fn put_back(&mut self, ask: bool) -> Result<(), Loss> {
         let HeldAddress { address, device, .. } = self.held.clone();
         if ask
@@ -319,7 +318,7 @@ impl Watcher {
     }
 }
 
-/// Adds it where it was, unless it is there: the look that missed it may be older than its start.
+/// Adds the address unless it is present: the snapshot that lacked it may predate its start.
 fn add(held: &HeldAddress) -> Result<bool, AddressError> {
     let mut netlink = Netlink::open()?;
     let link = find_link(&mut netlink, &held.device)?;
@@ -330,8 +329,8 @@ fn add(held: &HeldAddress) -> Result<bool, AddressError> {
     }
 }
 
-/// How long until the next announcement: at 0, 0.1, 0.3 seconds of a burst, then every half second
-/// until it has lasted `settle`, then now and then.
+/// Time until the next announcement: at 0, 0.1 and 0.3 seconds of a burst, then every half second until
+/// `settle`, then every [`ANNOUNCE_FOREVER`].
 fn until_next(announced: Option<Instant>, burst: Instant, settle: Duration) -> Duration {
     let Some(last) = announced else { return Duration::ZERO };
     let at = match last.saturating_duration_since(burst) {
@@ -344,7 +343,7 @@ fn until_next(announced: Option<Instant>, burst: Instant, settle: Duration) -> D
     at.saturating_duration_since(Instant::now())
 }
 
-/// The next thing heard about the address; never, on a link without neighbours.
+/// The next probe or claim of the address. Never resolves on a link without neighbours.
 async fn hear(listener: Option<&Listener>) -> io::Result<Sighting> {
     match listener {
         Some(listener) => listener.hear().await,

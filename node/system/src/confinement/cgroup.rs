@@ -1,4 +1,4 @@
-//! Control groups, version 2.
+//! Confinement with cgroup v2.
 
 use std::{
     fs::{self, File},
@@ -17,16 +17,16 @@ use tasuki_core::{config::ProgramLimits, time::Timestamp};
 use super::millis_left;
 use crate::process::{self, ProcessId};
 
-/// This server's control group, with one below it for each resource.
+/// This server's cgroup, with a child for each resource.
 ///
-/// It is in the group that systemd has delegated to the guard's service, so that the service's own limits and
-/// `systemctl status` count what runs. Without such a group it is under the hierarchy's root; and there too are
-/// still what an earlier version has started, and programs with limits of their own that the service's group
-/// cannot give them (see [`takes_limits`]).
+/// It is inside the cgroup that systemd delegated to the guard's service, so that the service's limits and
+/// `systemctl status` include the resources. Without delegation it is under the hierarchy's root. That
+/// location also holds what an earlier version started, and programs with limits that the service's cgroup
+/// cannot apply (see [`takes_limits`]).
 #[derive(Clone, Debug)]
 pub(super) struct Root {
     path: PathBuf,
-    /// Under the hierarchy's root, where the first is not.
+    /// The location under the hierarchy's root, if `path` is elsewhere.
     other: Option<PathBuf>,
 }
 
@@ -37,9 +37,8 @@ impl Root {
         Self { path, other }
     }
 
-    /// Makes it where something of this server runs already, else in the group that is delegated to this
-    /// process's service, else under the hierarchy's root, else under this process's own group when only that
-    /// may be written.
+    /// Chooses and creates it. In order of preference: where this server's resources already run, in the
+    /// delegated cgroup, under the hierarchy's root, under this process's own cgroup.
     pub(super) fn find(instance: &str, last: Option<PathBuf>) -> Option<Self> {
         let mount = mounted()?;
         let own = own_group(&fs::read_to_string("/proc/self/cgroup").ok()?).map(|own| mount.join(own));
@@ -48,7 +47,7 @@ impl Root {
         let found = last.filter(|last| is_populated(last)).or_else(|| {
             parents.map(|parent| (place(&parent, instance), parent)).find_map(|(path, parent)| {
                 prepare(&path).ok()?;
-                // Moving a process needs the right to write where it comes from and goes to meet.
+                // Moving a process needs write access to the common ancestor of source and destination.
                 (takes_processes(&parent) && takes_processes(&path)).then_some(path)
             })
         })?;
@@ -61,13 +60,13 @@ impl Root {
         &self.path
     }
 
-    /// The group of this name, which need not be there.
+    /// The path of the cgroup with this name, which need not exist.
     pub(super) fn group(&self, name: &str) -> PathBuf {
         let other = self.other.as_ref().map(|other| other.join(name)).filter(|other| other.exists());
         other.unwrap_or_else(|| self.path.join(name))
     }
 
-    /// The group for something of this name that is about to start, of which nothing runs.
+    /// The cgroup for a resource that is about to start and has no processes.
     pub(super) fn new_group(&self, name: &str, with_limits: bool) -> PathBuf {
         match &self.other {
             Some(other) if with_limits && !takes_limits(&self.path) => other.join(name),
@@ -104,13 +103,13 @@ fn takes_processes(group: &Path) -> bool {
     access(&group.join("cgroup.procs"), AccessFlags::W_OK).is_ok()
 }
 
-/// The place of one server below a group.
+/// One server's cgroup below `parent`.
 fn place(parent: &Path, instance: &str) -> PathBuf {
     parent.join("tasuki").join(instance)
 }
 
-/// This group, or the one around it, if systemd has delegated it to a service: it says so in an attribute.
-/// A group of a login is not, and ends with the login.
+/// This cgroup or its parent, if an extended attribute shows that systemd delegated it to a service. A login
+/// session's cgroup is not delegated, and ends with the session.
 fn delegated(own: &Path) -> Option<&Path> {
     let says_so = |group: &&Path| {
         ["trusted.delegate", "user.delegate"].iter().any(|name| {
@@ -121,11 +120,11 @@ fn delegated(own: &Path) -> Option<&Path> {
     own.ancestors().take(2).find(says_so)
 }
 
-/// Whether controllers can be handed down to what is below `path`. The kernel refuses that to a group which has
-/// processes of its own, as a service's has in which systemd has started the guard itself and not in a group
-/// below (`DelegateSubgroup=`, since systemd 254).
+/// Whether controllers can be enabled below `path`. The kernel refuses that for a cgroup with processes of
+/// its own, such as a service's when systemd started the guard directly in it (without `DelegateSubgroup=`,
+/// from systemd 254).
 fn takes_limits(path: &Path) -> bool {
-    // The hierarchy's root has no type, and may have both.
+    // The hierarchy's root has no `cgroup.type`, and is exempt.
     let mut groups = path.ancestors().take_while(|group| group.join("cgroup.type").exists());
     let has_processes = |group: &Path| {
         fs::read_to_string(group.join("cgroup.procs")).is_ok_and(|processes| !processes.trim().is_empty())
@@ -133,14 +132,14 @@ fn takes_limits(path: &Path) -> bool {
     !groups.any(has_processes)
 }
 
-/// Whether something runs in a group or below it.
+/// Whether any process runs in a cgroup or below it.
 fn is_populated(path: &Path) -> bool {
     let events = fs::read_to_string(path.join("cgroup.events")).unwrap_or_default();
     events.lines().any(|line| line == "populated 1")
 }
 
-/// Removes the groups of one server in which nothing is, and the one that all servers of this machine share if
-/// it was the last.
+/// Removes one server's empty cgroups, and the parent that all servers of this machine share if that is empty
+/// too.
 fn remove_empty(path: &Path) {
     let groups = fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.path());
     for group in groups.filter(|path| path.is_dir()) {
@@ -151,7 +150,7 @@ fn remove_empty(path: &Path) {
     }
 }
 
-/// Where the hierarchy of version 2 is, if there is one.
+/// The mount point of the cgroup v2 hierarchy, if any.
 pub(super) fn mounted() -> Option<PathBuf> {
     mount_point(&fs::read_to_string("/proc/self/mountinfo").ok()?)
 }
@@ -183,7 +182,7 @@ pub(super) fn members(path: &Path) -> io::Result<Vec<ProcessId>> {
     Ok(pids.into_iter().filter_map(process::stat).filter(|stat| !stat.ended).map(|stat| stat.id).collect())
 }
 
-/// A program may make groups of its own below its resource's.
+/// Recursive, because a program may create cgroups below its resource's.
 fn collect(path: &Path, pids: &mut Vec<i32>) -> io::Result<()> {
     let Some(own) = present(fs::read_to_string(path.join("cgroup.procs")))? else { return Ok(()) };
     pids.extend(own.lines().filter_map(|line| line.parse::<i32>().ok()));
@@ -214,13 +213,12 @@ pub(super) fn kill(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Whether the kernel can freeze groups (version 2, Linux 5.2).
+/// Whether the kernel has the cgroup v2 freezer (Linux 5.2).
 pub(super) fn can_freeze(path: &Path) -> bool {
     path.join("cgroup.freeze").exists()
 }
 
-/// The same of a machine on which nothing may run yet: of any group, as the topmost one cannot be
-/// frozen.
+/// The same before this server has a cgroup. Checks any cgroup but the root, which cannot be frozen.
 pub(super) fn machine_can_freeze() -> bool {
     let groups = mounted().and_then(|mount| fs::read_dir(mount).ok()).into_iter().flatten().flatten();
     let own =
@@ -229,7 +227,7 @@ pub(super) fn machine_can_freeze() -> bool {
     own.into_iter().chain(groups.map(|entry| entry.path())).any(|path| can_freeze(&path))
 }
 
-/// Those of these controllers that no group of this machine can have.
+/// Those of `controllers` that this machine's hierarchy lacks.
 pub(super) fn machine_lacks(controllers: &[&'static str]) -> Vec<&'static str> {
     let mount = fs::read_to_string("/proc/self/mountinfo").ok().and_then(|text| mount_point(&text));
     let has = mount.and_then(|mount| fs::read_to_string(mount.join("cgroup.controllers")).ok());
@@ -237,7 +235,7 @@ pub(super) fn machine_lacks(controllers: &[&'static str]) -> Vec<&'static str> {
     controllers.iter().copied().filter(|one| !has.split_whitespace().any(|known| known == *one)).collect()
 }
 
-/// So often the kernel looks whether a group has used its processor time up, in microseconds.
+/// The period of `cpu.max`, in microseconds.
 const PERIOD: u64 = 100_000;
 
 pub(super) fn limit(path: &Path, limits: &ProgramLimits) -> io::Result<()> {
@@ -254,7 +252,7 @@ pub(super) fn limit(path: &Path, limits: &ProgramLimits) -> io::Result<()> {
     Ok(())
 }
 
-/// Groups below `path` have a controller when it is handed down to them, from the hierarchy's root on.
+/// Enables a controller for the children of `path`, and first in its ancestors where necessary.
 fn hand_down(path: &Path, controller: &str) -> io::Result<()> {
     let has = |file: &str| {
         let text = fs::read_to_string(path.join(file))?;
@@ -265,29 +263,28 @@ fn hand_down(path: &Path, controller: &str) -> io::Result<()> {
     }
     if !has("cgroup.controllers")? {
         let above = path.parent().filter(|above| above.join("cgroup.subtree_control").exists());
-        let none = || io::Error::new(io::ErrorKind::Unsupported, "the kernel does not control that");
+        let none = || io::Error::new(io::ErrorKind::Unsupported, "the kernel lacks this cgroup controller");
         hand_down(above.ok_or_else(none)?, controller)?;
     }
     fs::write(path.join("cgroup.subtree_control"), format!("+{controller}"))
 }
 
-/// Nothing in it runs from here on, or soon: see [`wait_until_frozen`].
+/// Starts freezing; see [`wait_until_frozen`].
 pub(super) fn freeze(path: &Path) -> io::Result<()> {
     fs::write(path.join("cgroup.freeze"), "1")
 }
 
-/// What is in it goes on.
 pub(super) fn thaw(path: &Path) -> io::Result<()> {
     present(fs::write(path.join("cgroup.freeze"), "0")).map(|_| ())
 }
 
-/// It was told to freeze. A group that is gone was not.
+/// Whether freezing was requested. False for a cgroup that does not exist.
 pub(super) fn is_frozen(path: &Path) -> io::Result<bool> {
     let told = present(fs::read_to_string(path.join("cgroup.freeze")))?;
     Ok(told.is_some_and(|text| text.trim() == "1"))
 }
 
-/// Waits until everything in it has stood still, at most until `deadline`; whether that is so.
+/// Waits until all processes are frozen. Returns `false` at `deadline`.
 pub(super) fn wait_until_frozen(path: &Path, deadline: Timestamp) -> io::Result<bool> {
     wait_for_event(path, "frozen 1", deadline)
 }
@@ -296,7 +293,7 @@ pub(super) fn wait_until_empty(path: &Path, deadline: Timestamp) -> io::Result<b
     wait_for_event(path, "populated 0", deadline)
 }
 
-/// Waits for a line of `cgroup.events`. In a group that is gone everything has happened.
+/// Waits for a line in `cgroup.events`. True at once if the cgroup does not exist.
 fn wait_for_event(path: &Path, wanted: &str, deadline: Timestamp) -> io::Result<bool> {
     let Some(mut events) = present(File::open(path.join("cgroup.events")))? else { return Ok(true) };
     loop {
@@ -328,7 +325,7 @@ pub(super) fn remove(path: &Path) -> io::Result<()> {
     present(fs::remove_dir(path)).map(|_| ())
 }
 
-/// A group that is gone has nothing in it.
+/// Maps the errors of a removed cgroup to `None`.
 fn present<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     match result {
         Ok(value) => Ok(Some(value)),
@@ -358,7 +355,7 @@ mod tests {
         assert_eq!(mount_point("31 25 0:27 / /x rw - cgroup cgroup rw,cpu\n"), None);
     }
 
-    /// A hierarchy of files: `root` has both controllers and hands `cpu` down.
+    /// A fake hierarchy of plain files: `root` has both controllers, and enables `cpu` for its children.
     fn hierarchy() -> (tempfile::TempDir, PathBuf) {
         let root = tempfile::tempdir().unwrap();
         let cell = root.path().join("root/tasuki/kiki/web.db");
@@ -382,7 +379,7 @@ mod tests {
         assert_eq!(read(&cell.join("cpu.max")), "150000 100000");
         for group in ["root", "root/tasuki", "root/tasuki/kiki"] {
             let handed = read(&root.path().join(group).join("cgroup.subtree_control"));
-            // Files keep the last word only; the kernel adds it.
+            // A plain file keeps only the last write, whereas the kernel accumulates them.
             assert_eq!(handed, if group == "root" { "+memory" } else { "+cpu" }, "{group}");
         }
     }
@@ -393,7 +390,7 @@ mod tests {
         fs::write(root.path().join("root/cgroup.controllers"), "cpu").unwrap();
         let limits = ProgramLimits { memory: Some(1 << 30), ..ProgramLimits::default() };
         let error = limit(&cell, &limits).unwrap_err().to_string();
-        assert_eq!(error, "memory.max: the kernel does not control that");
+        assert_eq!(error, "memory.max: the kernel lacks this cgroup controller");
         limit(&cell, &ProgramLimits::default()).unwrap();
     }
 

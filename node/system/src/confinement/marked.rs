@@ -1,4 +1,5 @@
-//! Processes found by a mark in their environment, and through those by parent and session.
+//! Confinement without cgroups: finds processes by a mark in their environment, and from those by parent and
+//! session.
 
 use std::{
     collections::BTreeSet,
@@ -12,15 +13,15 @@ use tasuki_core::time::Timestamp;
 use super::{MARK, millis_left};
 use crate::process::{self, ProcessId, Stat};
 
-/// Between two looks that find nothing.
+/// Pause between two scans that find nothing.
 const BETWEEN_LOOKS_MS: u16 = 1;
 
 /// Finds the processes of one resource.
 #[derive(Clone, Debug)]
 pub(super) struct Tracker {
     mark: String,
-    /// Sessions led by a process that was found once: what wiped its environment and lost its
-    /// parent is still in one of these.
+    /// Sessions whose leader was once a member. A process that cleared its environment and lost its parent is
+    /// still in one of them.
     sessions: Arc<Mutex<BTreeSet<i32>>>,
 }
 
@@ -29,8 +30,8 @@ impl Tracker {
         Self { mark, sessions: Arc::default() }
     }
 
-    /// A session that is this resource's, whether its leader still lives or not: a process that is
-    /// just being executed has no environment for a moment, and so no mark.
+    /// Adds a session of this resource, whether or not its leader is alive. During `execve` a process briefly
+    /// has no environment, and so no mark.
     pub(super) fn know_session(&self, leader: ProcessId) {
         self.sessions.lock().unwrap_or_else(PoisonError::into_inner).insert(leader.pid);
     }
@@ -45,8 +46,8 @@ impl Tracker {
             .collect();
         loop {
             let before = found.len();
-            // Only a session whose leader is one of them is theirs: before its setsid a child is
-            // still in the node's session, or in that of an operator's shell.
+            // Count a session only if its leader is a member: before `setsid`, a child is still in the
+            // session of the node or of an operator's shell.
             sessions.extend(
                 processes
                     .iter()
@@ -75,8 +76,7 @@ impl Tracker {
         Ok(())
     }
 
-    /// Looks again and again, because what runs can have children between two looks; twice
-    /// nothing is nothing.
+    /// Scans repeatedly, because processes can fork between scans. Two empty scans in a row count as empty.
     pub(super) fn wait_until_empty(&self, deadline: Timestamp, kill: bool) -> io::Result<bool> {
         let mut empty_looks = 0;
         loop {
@@ -86,7 +86,7 @@ impl Tracker {
                 if empty_looks == 2 {
                     return Ok(true);
                 }
-                // What is just being executed has no mark at this moment.
+                // A process in `execve` has no mark at this moment.
                 process::wait_for_an_end(&[], BETWEEN_LOOKS_MS);
                 continue;
             }
@@ -103,7 +103,7 @@ impl Tracker {
     }
 }
 
-/// The names (as of control groups) of this server's resources of which something runs.
+/// The names, in cgroup form, of this server's resources that have processes.
 pub(super) fn names(instance: &str) -> io::Result<Vec<String>> {
     let prefix = format!("{instance}/");
     let names: BTreeSet<String> = process::all()?

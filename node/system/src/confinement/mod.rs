@@ -1,10 +1,8 @@
-//! Where a resource's processes live, so that all of them can be found and killed, also those
-//! that made themselves daemons.
+//! Tracks a resource's processes, so that all of them can be found and killed, including daemons.
 //!
-//! With control groups (version 2) each resource has one of its own, and the kernel keeps count.
-//! Without them, or without the permission, processes carry a mark in their environment; those
-//! that wiped it are found through their parents and sessions. The guard is the reaper of all of
-//! them (child subreaper), so none can leave its tree.
+//! With cgroup v2, each resource has its own cgroup. Without it, or without permission, processes carry a
+//! mark in their environment, and those that cleared it are found by parent and session. The guard is their
+//! child subreaper, so none can leave its process tree.
 
 mod cgroup;
 mod marked;
@@ -32,23 +30,22 @@ pub const MARK: &str = "TASUKI_RESOURCE";
 pub const CONFINEMENT_VARIABLE: &str = "TASUKI_CONFINEMENT";
 const PROCESSES: &str = "processes";
 
-/// Whether this machine's kernel can freeze what runs, for who asks before anything does.
+/// Whether the kernel has the cgroup freezer. Works before any resource runs.
 #[must_use]
 pub fn machine_can_freeze() -> bool {
     cgroup::machine_can_freeze()
 }
 
-/// What of a program's use this machine's kernel cannot limit, for who asks before anything runs: the names of
-/// the controllers that control groups lack.
+/// The cgroup controllers for resource limits that the kernel lacks. Works before any resource runs.
 #[must_use]
 pub fn machine_cannot_limit() -> Vec<&'static str> {
     cgroup::machine_lacks(&["memory", "cpu"])
 }
 
-/// The processes of a control group and of those below it.
+/// The processes of a cgroup and its descendants.
 ///
 /// # Errors
-/// When the kernel does not say.
+/// If the cgroup cannot be read.
 pub(crate) fn members_of(cgroup: &Path) -> io::Result<Vec<ProcessId>> {
     cgroup::members(cgroup)
 }
@@ -56,9 +53,9 @@ pub(crate) fn members_of(cgroup: &Path) -> io::Result<Vec<ProcessId>> {
 /// Which of a resource's processes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Part {
-    /// What its start command started.
+    /// The processes of its start command.
     Main,
-    /// Its stop command: kept apart, so that it is not counted as the resource.
+    /// Its stop command, which must not count as the running resource.
     Stop,
 }
 
@@ -76,7 +73,7 @@ enum Kind {
 }
 
 impl Confinement {
-    /// Control groups where they can be used, marked processes otherwise.
+    /// Uses cgroups where possible, and marks otherwise.
     #[must_use]
     pub fn detect(layout: &Layout) -> Self {
         let last = fs::read_to_string(layout.confinement()).ok().map(PathBuf::from);
@@ -84,13 +81,14 @@ impl Confinement {
         Self { instance: layout.instance().to_owned(), kind }
     }
 
-    /// Marked processes, whatever the kernel offers.
+    /// Uses marks, even if cgroups are available.
     #[must_use]
     pub fn marked(layout: &Layout) -> Self {
         Self { instance: layout.instance().to_owned(), kind: Kind::Marked }
     }
 
-    /// The one whose [`name`](Self::name) the guard gave to its node; detected without a guard.
+    /// The confinement whose [`name`](Self::name) the guard passed to its node. Detected if there is no
+    /// guard.
     #[must_use]
     pub fn inherited(layout: &Layout) -> Self {
         match std::env::var(CONFINEMENT_VARIABLE) {
@@ -103,7 +101,7 @@ impl Confinement {
         }
     }
 
-    /// The control group of this server, or `processes`.
+    /// The path of this server's cgroup, or `processes`.
     #[must_use]
     pub fn name(&self) -> String {
         match &self.kind {
@@ -112,21 +110,21 @@ impl Confinement {
         }
     }
 
-    /// Writes down where things run, for a guard that is started in another way than this one.
+    /// Records the cgroup, so that a later guard finds it even if it is started differently.
     ///
     /// # Errors
-    /// When the run folder cannot be written.
+    /// If the runtime directory cannot be written.
     pub fn remember(&self, layout: &Layout) -> io::Result<()> {
         fs::write(layout.confinement(), self.name())
     }
 
-    /// Without control groups.
+    /// Whether marks are used instead of cgroups.
     #[must_use]
     pub fn is_marked(&self) -> bool {
         matches!(self.kind, Kind::Marked)
     }
 
-    /// Whether what runs can be frozen: control groups of a kernel that has the freezer.
+    /// Whether resources can be frozen, which needs cgroups with the freezer.
     #[must_use]
     pub fn can_freeze(&self) -> bool {
         match &self.kind {
@@ -135,13 +133,13 @@ impl Confinement {
         }
     }
 
-    /// The place of one resource.
+    /// The cell of a resource.
     #[must_use]
     pub fn cell(&self, group: &GroupName, resource: &ResourceName, part: Part) -> Cell {
         self.cell_in(group, resource, part, |root, name| root.group(name))
     }
 
-    /// The place of one resource that is about to start, and of which nothing runs.
+    /// The cell for a resource that is about to start and has no processes.
     #[must_use]
     pub fn new_cell(&self, group: &GroupName, resource: &ResourceName, limits: &ProgramLimits) -> Cell {
         let with_limits = limits.need_control_group();
@@ -168,10 +166,10 @@ impl Confinement {
         Cell { group: group.clone(), resource: resource.clone(), part, mark, kind }
     }
 
-    /// The places in which something may run.
+    /// The cells that may have processes.
     ///
     /// # Errors
-    /// When the kernel does not say.
+    /// If the cgroups or `/proc` cannot be read.
     pub fn cells(&self) -> io::Result<Vec<Cell>> {
         let names = match &self.kind {
             Kind::Cgroup(root) => root.names()?,
@@ -180,10 +178,10 @@ impl Confinement {
         Ok(names.iter().filter_map(|name| self.cell_named(name)).collect())
     }
 
-    /// The resources of which something runs.
+    /// The resources that have processes.
     ///
     /// # Errors
-    /// When the kernel does not say.
+    /// If the cgroups or `/proc` cannot be read.
     pub fn running(&self) -> io::Result<BTreeMap<(GroupName, ResourceName), Vec<ProcessId>>> {
         let mut running = BTreeMap::new();
         for cell in self.cells()? {
@@ -195,7 +193,7 @@ impl Confinement {
         Ok(running)
     }
 
-    /// Removes this server's own place, when nothing is left in it.
+    /// Removes this server's cgroup, if it is empty.
     pub fn remove(&self) {
         if let Kind::Cgroup(root) = &self.kind {
             let _stays_for_the_next_time = root.remove();
@@ -212,14 +210,11 @@ impl Confinement {
     }
 }
 
-/// The place of one resource's processes.
+/// The set of one resource's processes: a cgroup, or those with its mark.
 #[derive(Clone, Debug)]
 pub struct Cell {
-    /// The group.
     pub group: GroupName,
-    /// The resource.
     pub resource: ResourceName,
-    /// Which of its processes.
     pub part: Part,
     mark: String,
     kind: CellKind,
@@ -231,25 +226,21 @@ enum CellKind {
     Marked(marked::Tracker),
 }
 
-/// Something did not end although it was killed.
+/// Why a cell could not be emptied.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfinementError {
-    /// These are still there: most likely they wait for a disk (state D).
+    /// These processes survive SIGKILL, most likely in uninterruptible I/O (state D).
     #[error("processes {pids:?} were killed and have not ended")]
-    StillThere {
-        /// Their numbers.
-        pids: Vec<i32>,
-    },
-    /// The kernel did not do it.
+    StillThere { pids: Vec<i32> },
     #[error(transparent)]
     Io(#[from] io::Error),
 }
 
 impl Cell {
-    /// Makes the place.
+    /// Creates the cgroup.
     ///
     /// # Errors
-    /// When the kernel does not.
+    /// If the kernel refuses.
     pub fn prepare(&self) -> io::Result<()> {
         match &self.kind {
             CellKind::Cgroup(path) => cgroup::prepare(path),
@@ -257,27 +248,28 @@ impl Cell {
         }
     }
 
-    /// Has the kernel keep what is in it, all together, to these limits.
+    /// Applies limits to all of its processes together.
     ///
     /// # Errors
-    /// When it does not.
+    /// If the kernel refuses, or there are no cgroups.
     pub fn limit(&self, limits: &ProgramLimits) -> io::Result<()> {
         match &self.kind {
             CellKind::Cgroup(path) => cgroup::limit(path, limits),
-            CellKind::Marked(_) if limits.need_control_group() => {
-                Err(io::Error::new(io::ErrorKind::Unsupported, "Tasuki has no control groups here"))
-            }
+            CellKind::Marked(_) if limits.need_control_group() => Err(io::Error::new(
+                io::ErrorKind::Unsupported,
+                "cgroups are not available to Tasuki on this server",
+            )),
             CellKind::Marked(_) => Ok(()),
         }
     }
 
-    /// What a process must have in its environment to belong here.
+    /// The environment variable and value that mark its processes.
     #[must_use]
     pub fn mark(&self) -> (&'static str, &str) {
         (MARK, &self.mark)
     }
 
-    /// The control group that a process must enter to belong here.
+    /// The cgroup that its processes must enter.
     #[must_use]
     pub fn cgroup(&self) -> Option<&Path> {
         match &self.kind {
@@ -286,18 +278,18 @@ impl Cell {
         }
     }
 
-    /// What its start command was: where there are only marks, the processes of its session belong
-    /// here too. For a cell that is used at once, while that number means nothing else.
+    /// With marks, adds the session of the start command `leader`. Only for a cell that is used at once,
+    /// before that pid can be reused.
     pub fn know_leader(&self, leader: ProcessId) {
         if let CellKind::Marked(tracker) = &self.kind {
             tracker.know_session(leader);
         }
     }
 
-    /// The processes in it that have not ended.
+    /// Its live processes.
     ///
     /// # Errors
-    /// When the kernel does not say.
+    /// If the cgroup or `/proc` cannot be read.
     pub fn members(&self) -> io::Result<Vec<ProcessId>> {
         match &self.kind {
             CellKind::Cgroup(path) => cgroup::members(path),
@@ -305,11 +297,11 @@ impl Cell {
         }
     }
 
-    /// Has everything in it stand still; whether it does, at `deadline` at the latest. Where that is
-    /// not so, it may run on: kill it.
+    /// Freezes all processes. Returns `false` if they are not frozen by `deadline`: the caller must then kill
+    /// them.
     ///
     /// # Errors
-    /// When the kernel does not.
+    /// If the kernel refuses.
     pub fn freeze(&self, deadline: Timestamp) -> io::Result<bool> {
         match &self.kind {
             CellKind::Cgroup(path) => {
@@ -320,10 +312,10 @@ impl Cell {
         }
     }
 
-    /// Lets what is frozen go on.
+    /// Resumes frozen processes.
     ///
     /// # Errors
-    /// When the kernel does not.
+    /// If the kernel refuses.
     pub fn thaw(&self) -> io::Result<()> {
         match &self.kind {
             CellKind::Cgroup(path) => cgroup::thaw(path),
@@ -331,10 +323,10 @@ impl Cell {
         }
     }
 
-    /// Whether it was told to stand still.
+    /// Whether freezing was requested.
     ///
     /// # Errors
-    /// When the kernel does not say.
+    /// If the cgroup cannot be read.
     pub fn is_frozen(&self) -> io::Result<bool> {
         match &self.kind {
             CellKind::Cgroup(path) => cgroup::is_frozen(path),
@@ -342,10 +334,10 @@ impl Cell {
         }
     }
 
-    /// Sends SIGKILL to all of them, and does not wait.
+    /// Sends SIGKILL to all processes, without waiting.
     ///
     /// # Errors
-    /// When the kernel does not.
+    /// If the kernel refuses.
     pub fn kill(&self) -> io::Result<()> {
         match &self.kind {
             CellKind::Cgroup(path) => cgroup::kill(path),
@@ -353,10 +345,10 @@ impl Cell {
         }
     }
 
-    /// Waits until nothing is left, at most until `deadline`; whether that is so.
+    /// Waits until no process is left. Returns `false` at `deadline`.
     ///
     /// # Errors
-    /// When the kernel does not say.
+    /// If the cgroup or `/proc` cannot be read.
     pub fn wait_until_empty(&self, deadline: Timestamp) -> io::Result<bool> {
         match &self.kind {
             CellKind::Cgroup(path) => cgroup::wait_until_empty(path, deadline),
@@ -364,10 +356,10 @@ impl Cell {
         }
     }
 
-    /// Kills all of them and waits until nothing is left, at most until `deadline`.
+    /// Kills all processes and waits for them, at most until `deadline`.
     ///
     /// # Errors
-    /// When something is left.
+    /// If any remain.
     pub fn kill_and_wait(&self, deadline: Timestamp) -> Result<(), ConfinementError> {
         let empty = match &self.kind {
             CellKind::Cgroup(path) => {
@@ -383,10 +375,10 @@ impl Cell {
         Err(ConfinementError::StillThere { pids })
     }
 
-    /// Removes the empty place; it need not be there.
+    /// Removes the cgroup, if it exists.
     ///
     /// # Errors
-    /// When something is in it.
+    /// If it is not empty.
     pub fn remove(&self) -> io::Result<()> {
         match &self.kind {
             CellKind::Cgroup(path) => cgroup::remove(path),
@@ -395,8 +387,8 @@ impl Cell {
     }
 }
 
-/// What is left until `deadline`, as whole milliseconds that [`nix::poll`] takes; at least one, so
-/// that a deadline is never missed by polling without waiting.
+/// The time until `deadline` in milliseconds, for [`nix::poll`]. At least 1, so that the caller does not
+/// spin; `None` once it has passed.
 pub(crate) fn millis_left(deadline: Timestamp) -> Option<u16> {
     let left = deadline.since(clock::now());
     (left > Duration::ZERO).then(|| u16::try_from(left.as_millis()).unwrap_or(u16::MAX).max(1))

@@ -1,5 +1,5 @@
-//! The control group of a service that systemd runs. It was made by systemd and is removed by it; what is in
-//! it can be ended from here without asking systemd.
+//! The cgroup of a systemd service. systemd creates and removes it, but its processes can be killed without
+//! involving systemd.
 
 use std::{
     io,
@@ -16,66 +16,61 @@ use crate::{
     process::{self, ProcessId},
 };
 
-/// What systemd starts after the end of a service (`ExecStopPost=`) comes within this time.
+/// How long to wait for commands that systemd starts after a service ends (`ExecStopPost=`).
 const COMES_WITHIN: Duration = Duration::from_millis(50);
 const BETWEEN_LOOKS_MS: u16 = 2;
 
-/// A service that systemd runs for the cluster, written down before it starts: for the guard, which ends it
-/// when the lease ends, and for the next node, which adopts it.
+/// The record of a systemd service, written before it starts. The guard uses it to kill the service at lease
+/// expiry, and a restarted node to adopt it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HeldUnit {
-    /// Its name.
     pub unit: String,
-    /// Where its processes are.
     pub group: UnitGroup,
 }
 
-/// The control group of a service.
+/// The cgroup of a service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct UnitGroup(PathBuf);
 
 impl UnitGroup {
-    /// The one at this path below the root of the hierarchy, whether it is there already or not. `None` where
-    /// there is no hierarchy of version 2, whose groups can be ended as one.
+    /// The cgroup at this path below the hierarchy's root, existing or not. `None` without cgroup v2.
     #[must_use]
     pub fn at(path: &str) -> Option<Self> {
         Some(Self(cgroup::mounted()?.join(path.trim_start_matches('/'))))
     }
 
-    /// The one that systemd makes for a unit in this slice; `root` is the control group of systemd itself.
+    /// The cgroup that systemd creates for a unit in `slice`. `root` is systemd's own cgroup.
     #[must_use]
     pub fn of(root: &str, slice: &str, unit: &str) -> Option<Self> {
         Self::at(&path_of(root, slice, unit))
     }
 
-    /// The processes in it that have not ended.
+    /// Its live processes.
     ///
     /// # Errors
-    /// When the kernel does not say.
+    /// If the cgroup cannot be read.
     pub fn members(&self) -> io::Result<Vec<ProcessId>> {
         cgroup::members(&self.0)
     }
 
-    /// Sends SIGKILL to all of them, and does not wait. It is never frozen: systemd waits for what it starts in
-    /// it, and with it the whole machine.
+    /// Sends SIGKILL to all processes, without waiting. A unit is never frozen: systemd would wait for the
+    /// commands that it starts there, and block the whole machine.
     ///
     /// # Errors
-    /// When the kernel does not.
+    /// If the kernel refuses.
     pub fn kill(&self) -> io::Result<()> {
         if self.0.exists() { cgroup::kill(&self.0) } else { Ok(()) }
     }
 
-    /// Kills what is in all of these and what still comes, and waits until nothing does, at most until
-    /// `deadline`.
+    /// Kills the processes of all `groups`, including newcomers, until they stay empty or `deadline` passes.
     ///
     /// # Errors
-    /// When something is left.
+    /// If any process remains.
     pub fn end_all(groups: &[Self], deadline: Timestamp) -> Result<(), ConfinementError> {
         if groups.is_empty() { Ok(()) } else { end_all(groups, COMES_WITHIN, deadline) }
     }
 
-    /// Where it is.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.0
@@ -112,7 +107,7 @@ fn end_all(
     }
 }
 
-/// `a-b.slice` is in `a.slice`; the topmost one, `-.slice`, is no folder.
+/// `a-b.slice` is inside `a.slice`. The root slice, `-.slice`, has no directory.
 fn path_of(root: &str, slice: &str, unit: &str) -> String {
     let mut path = root.trim_end_matches('/').to_owned();
     let name = slice.strip_suffix(".slice").unwrap_or_default();
@@ -125,7 +120,7 @@ fn path_of(root: &str, slice: &str, unit: &str) -> String {
     format!("{path}/{}", escaped(unit))
 }
 
-/// What begins as one of the kernel's own files does gets a `_` before it.
+/// systemd's escaping: a name that could collide with a kernel file gets the prefix `_`.
 fn escaped(name: &str) -> String {
     const OWN: [&str; 13] = [
         "cgroup",
@@ -167,7 +162,7 @@ mod tests {
         assert_eq!(path_of("/machine/x", "system.slice", "a.service"), "/machine/x/system.slice/a.service");
     }
 
-    /// The test stands for systemd, which starts something more once the service has ended.
+    /// The test acts as systemd, which starts another command after the service has ended.
     #[test]
     fn r10_what_comes_after_the_end_is_ended_too() {
         let name = format!("tasuki-test-unit-{}", std::process::id());

@@ -1,5 +1,5 @@
-//! Files with environment: a `NAME=value` a line, as systemd's `EnvironmentFile=` has them. What is wrong is told
-//! without the values: they are secret.
+//! Parses environment files: one `NAME=value` per line, like systemd's `EnvironmentFile=`. Errors never quote
+//! values, which may be secret.
 
 use std::{
     fs::File,
@@ -7,15 +7,15 @@ use std::{
     path::Path,
 };
 
-/// Names that are Tasuki's to set.
+/// Prefixes of the variables that Tasuki sets.
 const OURS: [&str; 3] = ["CLP_", "_CRS_", "TASUKI_"];
-/// No environment is longer: the kernel takes 2 MiB with all arguments.
+/// Maximum file size. The kernel allows 2 MiB for environment and arguments together.
 const LONGEST: u64 = 1 << 20;
 
 /// The variables in a file.
 ///
 /// # Errors
-/// When it cannot be read, or a line of it is none.
+/// If it cannot be read, or a line is invalid.
 pub(super) fn read(place: &Path) -> Result<Vec<(String, String)>, String> {
     let read = || -> io::Result<String> {
         let mut text = String::new();
@@ -34,29 +34,28 @@ fn parse(text: &str) -> Result<Vec<(String, String)>, String> {
     let said = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with(['#', ';']));
     let variable = |(number, line): (usize, &str)| {
         let wrong = |why: &str| format!("line {number}: {why}");
-        let (name, value) = line.split_once('=').ok_or_else(|| wrong("it is no NAME=value"))?;
+        let (name, value) = line.split_once('=').ok_or_else(|| wrong("expected NAME=value"))?;
         let name = name.trim_end();
         let is_letter = |letter: char| letter == '_' || letter.is_ascii_alphanumeric();
         if name.is_empty()
             || !name.chars().all(is_letter)
             || name.starts_with(|first: char| first.is_ascii_digit())
         {
-            return Err(wrong("before the `=` stands no name of a variable (letters, digits and `_`)"));
+            return Err(wrong("invalid variable name (use letters, digits and `_`)"));
         }
         if OURS.iter().any(|ours| name.starts_with(ours)) {
             return Err(wrong(&format!("{name} is a variable that Tasuki sets itself")));
         }
-        let value = unquoted(value.trim_start())
-            .ok_or_else(|| wrong("its quotes do not close, or close too early"))?;
+        let value = unquoted(value.trim_start()).ok_or_else(|| wrong("unbalanced quotes"))?;
         if value.contains('\0') {
-            return Err(wrong("it has a zero byte"));
+            return Err(wrong("it contains a NUL byte"));
         }
         Ok((name.to_owned(), value.to_owned()))
     };
     said.map(variable).collect()
 }
 
-/// A value may stand in quotes: then blanks around it count.
+/// Removes optional quotes, inside which surrounding blanks are kept.
 fn unquoted(value: &str) -> Option<&str> {
     let Some(quote) = value.chars().next().filter(|first| "'\"".contains(*first)) else { return Some(value) };
     let inside = value[1..].strip_suffix(quote)?;

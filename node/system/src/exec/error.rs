@@ -1,4 +1,4 @@
-//! Why a program was not started or stopped, as operators read it.
+//! Errors of starting and stopping programs.
 
 use std::{io, path::PathBuf, time::Duration};
 
@@ -7,19 +7,13 @@ use crate::confinement::ConfinementError;
 /// Why a program was not started or stopped. Each has a page in `docs/errors`.
 #[derive(Debug, thiserror::Error)]
 pub enum ExecError {
-    /// The configured program is not there.
+    /// The configured program does not exist.
     #[error("TSK-1301: {} does not exist on this server", path.display())]
-    Missing {
-        /// Where it was looked for.
-        path: PathBuf,
-    },
-    /// It is there and cannot be executed.
+    Missing { path: PathBuf },
+    /// It exists but is not executable.
     #[error("TSK-1302: {} is not an executable file; `chmod +x` makes a script one", path.display())]
-    NotExecutable {
-        /// Where it is.
-        path: PathBuf,
-    },
-    /// It did not come as far as running: the user, folder or interpreter is wrong.
+    NotExecutable { path: PathBuf },
+    /// It failed before `execve` completed: the user, directory or interpreter is wrong.
     #[error("TSK-1303: {what} could not be executed: {why}")]
     NotExecuted {
         /// The command.
@@ -27,12 +21,11 @@ pub enum ExecError {
         /// The step that failed.
         why: String,
     },
-    /// It ran longer than its time-out, and was killed.
+    /// It exceeded its timeout, and was killed.
     #[error("TSK-1304: {what} ran longer than {limit:?}")]
     Timeout {
         /// The command, the processes in it, and the last of its output.
         what: String,
-        /// The limit.
         limit: Duration,
     },
     /// It ended with an error.
@@ -44,34 +37,32 @@ pub enum ExecError {
         how: String,
         /// Its exit code; `None` when a signal killed it.
         code: Option<i32>,
-        /// The last of its output, led in by `; last output: `; or nothing.
+        /// The end of its output, prefixed with `; last output: `, or empty.
         output: String,
     },
-    /// What was killed has not ended.
+    /// Killed processes have not exited.
     #[error("TSK-1306: {what}: {source}")]
     NotEnded {
         /// The resource.
         what: String,
-        /// Which processes.
         source: ConfinementError,
     },
-    /// It was started by somebody else on its behalf, and lives where it cannot be stopped.
+    /// Its processes run outside its confinement, where Tasuki cannot stop them.
     #[error(
         "TSK-1308: {what} {why}. Run the daemon's own command in the foreground, with wait = false; if \
-         `start` only configures something, say only_configures = true"
+         `start` only configures something, set only_configures = true"
     )]
     Elsewhere {
         /// The command.
         what: String,
-        /// How that shows.
+        /// The evidence.
         why: String,
     },
-    /// The kernel or the run folder did not do it.
+    /// A system call, or access to the runtime directory, failed.
     #[error("TSK-1307: {what}: {source}")]
     Io {
-        /// What was tried.
+        /// The operation.
         what: String,
-        /// Why not.
         source: io::Error,
     },
 }

@@ -1,8 +1,7 @@
-//! What programs printed, line by line with its time, where it outlives a boot: two files a resource in the
-//! data folder.
+//! The persistent output log of programs: timestamped lines, in two files per resource in the data directory.
 //!
-//! A thread of its own writes them: a disk that hangs holds up neither programs nor whoever starts them. Of what
-//! comes faster than that thread takes it, the last part is kept, and a line says how much is missing.
+//! A dedicated thread writes them, so that a hung disk blocks neither the programs nor their launcher. If
+//! output arrives faster than it is written, the newest part is kept, and a line says how much is missing.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -20,29 +19,29 @@ use std::{
 
 use tasuki_core::time::WallTime;
 
-/// A file that would be longer begins anew; one older part is kept beside it.
+/// A file is rotated at this size. One older file is kept.
 const LIMIT: u64 = 1 << 20;
-/// All files together; the oldest go first.
+/// Maximum size of all files together. The oldest are removed first.
 const TOTAL: u64 = 256 << 20;
-/// So much of one resource waits for the disk.
+/// Maximum bytes buffered per resource.
 const WAITING: usize = 256 << 10;
-/// Between two rounds of writing: what a program prints meanwhile is written at once.
+/// Pause between writes, which batches the output.
 const ROUND: Duration = Duration::from_millis(200);
 /// Digits of a time in a file: milliseconds since 1970.
 const TIME: usize = 13;
-/// How often the length of all files together is looked at.
+/// Interval of checks against [`TOTAL`].
 const SWEEP: Duration = Duration::from_secs(60);
 
 /// One line that a program printed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Line {
-    /// When it began.
+    /// When its first byte was printed.
     pub at: WallTime,
-    /// The line as it was printed; what is no UTF-8 is replaced.
+    /// The line, with invalid UTF-8 replaced.
     pub text: String,
 }
 
-/// What the programs of one server printed. Clones are the same one.
+/// The output log of one server. Clones share it.
 #[derive(Clone, Debug)]
 pub(super) struct Kept(Arc<Inner>);
 
@@ -52,7 +51,7 @@ struct Inner {
     waiting: Mutex<BTreeMap<String, Waiting>>,
     /// Held while files are written.
     files: Mutex<Files>,
-    /// There once the thread runs.
+    /// Set once the thread runs.
     wake: Mutex<Option<SyncSender<()>>>,
 }
 
@@ -66,7 +65,7 @@ struct Waiting {
 
 #[derive(Debug, Default)]
 struct Files {
-    /// By name, whether the file ends within a line.
+    /// Per resource, whether its file ends in the middle of a line.
     within: BTreeMap<String, bool>,
     swept: Option<Instant>,
 }
@@ -77,7 +76,7 @@ impl Kept {
         Self(Arc::new(Inner { folder, waiting, files, wake }))
     }
 
-    /// Takes what a program has just printed; waits for no disk.
+    /// Buffers output. Never waits for the disk.
     pub(super) fn take(&self, name: &str, printed: &[u8]) {
         let mut all = locked(&self.0.waiting);
         let waiting = all.entry(name.to_owned()).or_default();
@@ -100,16 +99,16 @@ impl Kept {
             let thread = thread::Builder::new().name("kept".to_owned());
             match thread.spawn(move || write_all(&inner, &told)) {
                 Ok(_) => *wake = Some(tell),
-                Err(error) => tracing::debug!(%error, "programs' output is not kept"),
+                Err(error) => tracing::debug!(%error, "cannot start the thread that saves program output"),
             }
         }
-        // Full, it is awake already.
+        // If the channel is full, a wake-up is pending already.
         let _awake = wake.as_ref().map(|wake| wake.try_send(()));
     }
 
-    /// The last lines of a resource, oldest first: at most so many, and none from before `since`.
+    /// At most `most` of a resource's last lines since `since`, oldest first.
     pub(super) fn last(&self, name: &str, most: usize, since: WallTime) -> io::Result<Vec<Line>> {
-        // What was printed until now is in the files then.
+        // Flush the buffered output first.
         self.0.write();
         let path = self.0.path(name);
         let mut bytes = read(&path.with_extension("log.1"))?;
@@ -130,7 +129,7 @@ impl Kept {
     }
 }
 
-/// Writes what waits, until nobody keeps anything any more.
+/// The writer thread. Ends when the log is dropped.
 fn write_all(inner: &Weak<Inner>, told: &Receiver<()>) {
     while told.recv().is_ok() {
         let Some(inner) = inner.upgrade() else { return };
@@ -150,14 +149,14 @@ impl Inner {
         let waiting = std::mem::take(&mut *locked(&self.waiting));
         for (name, waiting) in waiting {
             if let Err(error) = self.append(&mut files, &name, &waiting) {
-                tracing::debug!(name, %error, "output was not kept");
+                tracing::debug!(name, %error, "cannot save program output");
                 files.within.remove(&name);
             }
         }
         if files.swept.is_none_or(|swept| swept.elapsed() >= SWEEP) {
             files.swept = Some(Instant::now());
             if let Err(error) = sweep(&self.folder, TOTAL) {
-                tracing::debug!(%error, "kept output was not looked through");
+                tracing::debug!(%error, "cannot prune saved program output");
             }
         }
     }
@@ -197,7 +196,7 @@ impl Inner {
     }
 }
 
-/// Of this server's owner alone: programs may print what is not for everybody.
+/// Creates the directory with mode 0700, since output may be confidential.
 fn open(folder: &Path, path: &Path) -> io::Result<File> {
     let mut options = OpenOptions::new();
     options.create(true).append(true).read(true);
@@ -220,7 +219,7 @@ fn ends_within_a_line(file: &mut File) -> io::Result<bool> {
     Ok(last != *b"\n")
 }
 
-/// A line of a file. The rest of a line whose beginning is gone has the time of the one before.
+/// Parses a line. A fragment without a timestamp gets that of the previous line.
 fn parsed(line: &[u8], before: WallTime) -> Line {
     let text = String::from_utf8_lossy(line);
     let timed = text.split_once(' ').filter(|(at, _)| at.len() == TIME);

@@ -1,10 +1,9 @@
-//! What a start command leaves behind.
+//! Tracks the processes that a start command leaves behind.
 //!
-//! A start command that ends by itself runs under a process of ours that stays until then. The kernel
-//! makes that one the parent of whatever the command leaves (child subreaper), so nothing of it can hide:
-//! a daemon that went to another control group, by itself or because a login session was made for it
-//! (`su -`), is brought back to where the guard finds it. What another service manager has started is
-//! nobody's child here, and stays unseen.
+//! A start command that exits by itself runs under a supervisor process, a child subreaper, which inherits
+//! everything that the command leaves. A daemon that moved to another cgroup, by itself or through a login
+//! session (`su -`), is moved back to where the guard finds it. Processes that another service manager
+//! started are not descendants, and cannot be seen.
 
 use std::{
     fs::{self, File},
@@ -28,18 +27,18 @@ use crate::{
     process::{self, ProcessId, descendants},
 };
 
-/// What the report begins with once the command runs; what follows are lines about what it left.
+/// The first byte of the report once the command runs. Lines about escaped processes follow.
 pub(super) const EXECUTED: u8 = b'+';
-/// A line that says why the start has failed.
+/// The prefix of a line that fails the start.
 pub(super) const FAILURE: char = '!';
-/// What is brought back may have had children meanwhile, but not for ever.
+/// Bounds the repeated scans, which catch children that were forked meanwhile.
 const ROUNDS: usize = 100;
 
-/// Goes on as the command's process, with a report of its own; the process that was here before stays, and
-/// looks after what the command leaves. Inside the command's control group `cgroup`.
-#[allow(unsafe_code)] // there is no safe call that divides a process
+/// Forks. The child returns to run the command, with its own report pipe, and the parent supervises it and
+/// never returns. Call it inside the command's `cgroup`.
+#[allow(unsafe_code)] // fork has no safe wrapper
 pub(super) fn go_on_under_a_keeper(cgroup: &Path, report: &mut File) -> Result<(), String> {
-    let failed = |error: &dyn std::fmt::Display| format!("a process for the command: {error}");
+    let failed = |error: &dyn std::fmt::Display| format!("cannot fork the command: {error}");
     set_child_subreaper(true).map_err(|error| failed(&error))?;
     let (executed, writer) = io::pipe().map_err(|error| failed(&error))?;
     // SAFETY: this process has only the thread that runs here, so no lock can be held by another one.
@@ -56,7 +55,7 @@ pub(super) fn go_on_under_a_keeper(cgroup: &Path, report: &mut File) -> Result<(
 }
 
 fn keep(command: Pid, mut executed: PipeReader, cgroup: &Path, report: &mut File) -> ! {
-    // In its control group the guard finds it: like the command, it may outlive the node.
+    // The guard finds it in the cgroup, so it may outlive the node, like the command.
     let _it_ends_with_the_node_otherwise = set_pdeathsig(None);
     let mut why = Vec::new();
     let _it_says_nothing_more = executed.read_to_end(&mut why);
@@ -83,18 +82,18 @@ fn keep(command: Pid, mut executed: PipeReader, cgroup: &Path, report: &mut File
     }
 }
 
-/// Ends as the command did, so that whoever waits sees how.
+/// Dies of the same signal as the command, so that the waiter sees it.
 fn end_by(signal: Signal) -> ! {
     let _one_core_is_enough = set_dumpable(false);
     let _not_all_end_a_process = kill(Pid::this(), signal);
     std::process::exit(128 + signal as i32)
 }
 
-/// Brings `root` and what descends from it into `cgroup`, where it lives elsewhere; says what that was.
+/// Moves `root` and its descendants back into `cgroup`. Returns a line for each process that had left.
 pub(super) fn bring_back(cgroup: &Path, root: i32) -> Vec<String> {
     let mut lines = Vec::new();
     for _ in 0..ROUNDS {
-        // In this order: what is forked in between is in neither list.
+        // In this order, a process that is forked in between is not taken for an escaped one.
         let (Ok(processes), Ok(at_home)) = (process::all(), members_of(cgroup)) else { break };
         let strays = descendants(&processes, root).into_iter().filter(|process| !at_home.contains(process));
         let strays: Vec<ProcessId> = strays.collect();
@@ -105,7 +104,7 @@ pub(super) fn bring_back(cgroup: &Path, root: i32) -> Vec<String> {
             let read = |file: &str| fs::read_to_string(format!("/proc/{}/{file}", process.pid));
             let (name, groups) = (read("comm").unwrap_or_default(), read("cgroup").unwrap_or_default());
             let group = groups.lines().find_map(|line| line.strip_prefix("0::")).unwrap_or("unknown");
-            let what = format!("{} (process {}) had gone to control group {group}", name.trim(), process.pid);
+            let what = format!("{} (process {}) had moved to cgroup {group}", name.trim(), process.pid);
             match fs::write(cgroup.join("cgroup.procs"), process.pid.to_string()) {
                 Ok(()) => lines.push(format!("{what}, where Tasuki could not stop it; it was brought back")),
                 Err(error) if process.open().is_some() => {

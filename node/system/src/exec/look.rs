@@ -1,6 +1,5 @@
-//! Programs that only look: a monitor's, or a resource's check. They belong to no resource, end with
-//! the process that started them, and are killed with everything in their session when they have ended, when
-//! their time is over, or when nobody waits for them any more.
+//! Runs check programs, for monitors and a resource's `check`. They belong to no resource and die with the
+//! process that started them. Their process group is killed when they exit, time out or are cancelled.
 
 use std::{
     collections::BTreeMap,
@@ -26,32 +25,29 @@ use crate::{
     process::{ProcessId, stat},
 };
 
-/// More of what a program prints is not kept.
+/// Maximum bytes of output that are kept.
 const KEPT: usize = 4096;
 
-/// One look by a program.
+/// A check program to run.
 #[derive(Clone, Copy, Debug)]
 pub struct Look<'a> {
     /// Program and arguments.
     pub command: &'a [String],
-    /// Runs as this user; as Tasuki's own otherwise.
+    /// The user to run as. By default, Tasuki's own.
     pub user: Option<&'a str>,
     /// Working directory.
     pub directory: Option<&'a Path>,
-    /// Its nice value.
     pub nice: i8,
-    /// How long it may take.
     pub limit: Duration,
-    /// Its environment.
     pub environment: &'a BTreeMap<String, String>,
 }
 
-/// What a look came to.
+/// The result of a check program.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Seen {
     /// The program's exit code.
     pub code: i32,
-    /// The first line that it printed, or the one that it has marked as what there is to say.
+    /// The line that it marked as its reason, or else its first line of output.
     pub first_line: String,
 }
 
@@ -62,11 +58,12 @@ impl Launcher {
     }
 }
 
-/// Runs a program to its end. Without a directory of its own, a relative one is meant from `base`. `place` is
-/// dropped once the program has really ended: one that waits for a disk outlives its time-out, killed or not.
+/// Runs a program to completion. Without a directory of its own, a relative path is resolved from `base`.
+/// `place` is dropped once the program has exited, which in uninterruptible I/O can be long after its
+/// timeout.
 ///
 /// # Errors
-/// When it could not be run, took too long, or was killed by a signal.
+/// If it could not be run, timed out, or was killed by a signal.
 pub async fn run_look(look: Look<'_>, base: &Path, place: impl Send + 'static) -> Result<Seen, ExecError> {
     run(look, base, place, &mut Printed::up_to(KEPT)).await
 }
@@ -104,8 +101,8 @@ async fn run(
     Err(ExecError::Timeout { what: format!("{what}{said}"), limit: look.limit })
 }
 
-/// Kills a program with the process group that it leads. Dropped before its child is reaped: until
-/// then its number is its own, also when it has ended.
+/// Kills a program and its process group on drop. Must be dropped before the child is reaped, after which its
+/// pid may be reused.
 struct Leash(Option<ProcessId>);
 
 impl Drop for Leash {
@@ -119,7 +116,7 @@ impl Drop for Leash {
     }
 }
 
-/// What to run, for the thread that starts it.
+/// An owned copy of the command, for the spawning thread.
 struct Order {
     command: Vec<String>,
     user: Option<String>,
@@ -129,7 +126,7 @@ struct Order {
     environment: BTreeMap<String, String>,
 }
 
-/// A program that has begun, on its leash. In this order when both are dropped.
+/// A spawned program. The field order matters: `leash` must be dropped first.
 struct Leashed {
     leash: Leash,
     begun: Begun,
@@ -149,15 +146,16 @@ impl Order {
         }
     }
 
-    /// Begins elsewhere than on the runtime's threads, which renew the lease: looks come often, and
-    /// finding a program waits for its disk.
+    /// Spawns off the runtime's threads, which renew the lease: checks are frequent, and finding a program
+    /// can block on a disk.
     async fn begin_elsewhere(
         self,
         place: impl Send + 'static,
         what: &str,
         output: File,
     ) -> Result<Leashed, ExecError> {
-        let gone = |_| ExecError::io(what)(io::Error::other("the thread that starts looks is gone"));
+        let gone =
+            |_| ExecError::io(what)(io::Error::other("the thread that starts check programs has ended"));
         let found = spawn_blocking(move || self.run().find_program().map(|program| (self, program, place)));
         let (order, program, place) = found.await.map_err(|_| gone(()))??;
         let (tell, begun) = oneshot::channel();
@@ -179,11 +177,11 @@ impl Order {
     }
 }
 
-/// What the starting thread is given to do.
+/// A job for the spawning thread.
 type Work = Box<dyn FnOnce() + Send>;
 
-/// The thread that starts looks: always the same one, which never ends, because a program that ends
-/// with its node ends with the thread that started it. `None` when no thread could be had.
+/// The thread that spawns check programs. It never ends, because the parent-death signal follows the spawning
+/// thread. `None` if it could not be started.
 fn starter() -> Option<&'static mpsc::Sender<Work>> {
     static STARTER: OnceLock<Option<mpsc::Sender<Work>>> = OnceLock::new();
     let start = || {
@@ -211,7 +209,7 @@ async fn to_its_end(
     if let Some(process) = id.and_then(|id| id.open()) {
         tokio::select! {
             ended = wait_for_end(process) => ended.map_err(failed())?,
-            // Its output is closed before its end, or by what it left behind: the end still counts.
+            // EOF on the output does not mean that the program has exited.
             never = drain(&mut output, printed) => match never {},
         }
     }
@@ -229,7 +227,7 @@ async fn to_its_end(
     }
 }
 
-/// Reads for ever, so that a program that prints much does not wait for a reader.
+/// Reads for ever, so that the program never blocks on a full pipe.
 async fn drain(output: &mut pipe::Receiver, printed: &mut Printed) -> std::convert::Infallible {
     let mut buffer = [0; 1024];
     loop {
@@ -240,8 +238,8 @@ async fn drain(output: &mut pipe::Receiver, printed: &mut Printed) -> std::conve
     }
 }
 
-/// What was printed last, before the end was noticed. The pipe itself is asked: the runtime reads only
-/// what it has been told of, and may not have heard of the last lines when it hears of the end.
+/// Reads the remaining output directly from the pipe: the runtime may report the exit before it reports the
+/// last output as readable.
 fn take_waiting(output: &pipe::Receiver, printed: &mut Printed) {
     let mut buffer = [0; KEPT];
     while printed.bytes.len() < printed.most
@@ -251,7 +249,7 @@ fn take_waiting(output: &pipe::Receiver, printed: &mut Printed) {
     }
 }
 
-/// What a program has printed, as far as it is kept.
+/// Captured output, up to `most` bytes.
 struct Printed {
     bytes: Vec<u8>,
     most: usize,

@@ -1,7 +1,7 @@
-//! Programs as resources: start, stop, and finding again what a node before left running.
+//! Programs as resources: starting, stopping, and adopting those that a previous node left running.
 //!
-//! What makes it safe to restart the node at any moment: a record is written before the program is
-//! begun, the program is in its confinement before it runs, and its output goes to a file.
+//! The node can restart at any moment, because a record is written before a program is spawned, the program
+//! enters its confinement before it runs, and its output does not depend on the node.
 
 mod environment_file;
 mod error;
@@ -49,26 +49,23 @@ use crate::{
     records::{ExecRecord, Phase, Records},
 };
 
-/// Resolves when a program ends by itself, with what there is to say about it.
+/// Resolves with a description when a program exits by itself.
 pub type Ended = oneshot::Receiver<String>;
 
-/// One program, as an order speaks of it.
+/// One program, as a request describes it.
 #[derive(Clone, Copy, Debug)]
 pub struct Program<'a> {
-    /// The group.
     pub group: &'a GroupName,
-    /// The resource.
     pub resource: &'a ResourceName,
-    /// The ownership it runs under.
+    /// The epoch of the ownership that it runs under.
     pub epoch: Epoch,
-    /// What it is.
     pub config: &'a ExecConfig,
     /// The `CLP_*` variables.
     pub environment: &'a BTreeMap<String, String>,
-    /// What the guard is to do with it when the lease ends.
+    /// The guard's action at lease expiry.
     pub at_lease_end: AtLeaseEnd,
-    /// What its start command starts may live elsewhere, where nothing can stop it: that was said, or let
-    /// through before it was refused.
+    /// Its start command may start processes outside its confinement: the configuration says so, or was
+    /// accepted before that was refused.
     pub may_live_elsewhere: bool,
 }
 
@@ -77,7 +74,7 @@ pub struct Program<'a> {
 pub struct Started {
     /// Resolves at its end, if it is asynchronous.
     pub ended: Option<Ended>,
-    /// What was odd about its start, for people.
+    /// Warnings about its start, for the operator.
     pub remarks: Vec<String>,
 }
 
@@ -105,9 +102,9 @@ pub struct Launcher {
     outputs: Outputs,
 }
 
-/// Captured output that is not bounded as it comes is looked at so often.
+/// Interval of size checks on log files that programs write directly.
 const TEND_EVERY: Duration = Duration::from_secs(5);
-/// When an asynchronous program is looked for in other control groups, after its start.
+/// Delays after the start of an asynchronous program at which escaped processes are moved back.
 const BRING_BACK_AFTER: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(9)];
 
 impl Launcher {
@@ -119,22 +116,22 @@ impl Launcher {
         Self { layout, confinement, records, outputs }
     }
 
-    /// Starts a program; returns when it is up: synchronous, when its command has ended with 0;
-    /// asynchronous, as soon as it is executed; its end is told. What is up already stays as it is;
-    /// what the guard froze under this ownership goes on, and under another one is killed.
+    /// Starts a program and returns when it is up: a synchronous one when its command exits with 0, an
+    /// asynchronous one as soon as it runs. A running program is left alone. One that the guard froze is
+    /// thawed if it has the same epoch, and killed otherwise.
     ///
     /// # Errors
-    /// When it is not up; nothing of it runs then, unless the error says so.
+    /// If it is not up. None of its processes run then, unless the error says so.
     pub async fn start(&self, program: Program<'_>) -> Result<Started, ExecError> {
         let cell = self.cell(&program, Part::Main);
         if let Some(Adoptable::Up(process)) = self.look(&program)? {
             if cell.is_frozen().map_err(ExecError::io(cell_name(&cell)))? {
-                tracing::info!(group = %program.group, resource = %program.resource, "thawed: goes on");
+                tracing::info!(group = %program.group, resource = %program.resource, "thawed");
                 cell.thaw().map_err(ExecError::io(cell_name(&cell)))?;
             }
             return Ok(Started::quietly(self.watch_adopted(&program, process)));
         }
-        // What an interrupted start left.
+        // Remove the remains of an interrupted start.
         self.kill(&cell).await?;
         let cell = self.confinement.new_cell(program.group, program.resource, &program.config.limits);
         let started = self.start_in(&program, &cell).await;
@@ -145,11 +142,11 @@ impl Launcher {
         started
     }
 
-    /// Runs a command that changes what is up, and ends by itself: what it starts belongs to the program from then on,
-    /// and is ended with it.
+    /// Runs a command that changes a running resource and exits. Processes that it starts belong to the
+    /// resource, and are stopped with it.
     ///
     /// # Errors
-    /// When it has failed, or did not end within `limit`.
+    /// If it fails, or exceeds `limit`.
     pub async fn change(
         &self,
         program: Program<'_>,
@@ -219,8 +216,8 @@ impl Launcher {
         Ok(Started { ended: None, remarks: unlimited.into_iter().chain(left.remarks).collect() })
     }
 
-    /// A start that has left nothing here, while its check says that it runs: another service manager has
-    /// it, and would run it on when this server's lease is over. It is stopped again.
+    /// If a start left no process but its check succeeds, another service manager runs the service, and would
+    /// keep it running after lease expiry. Stops it, and fails.
     async fn refuse_what_lives_elsewhere(
         &self,
         program: &Program<'_>,
@@ -244,18 +241,17 @@ impl Launcher {
             Some(command) => self.run_stop(program, command).await,
             None => Ok(()),
         };
-        let but = stopped.err().map_or(String::new(), |error| format!("; it may run on here: {error}"));
-        let why = "has ended and left nothing that Tasuki could stop, but its check says that it runs: \
-                   another service manager (systemd, a container engine) has it, and would run it on here \
-                   while another server starts it too";
+        let but =
+            stopped.err().map_or(String::new(), |error| format!("; it may still be running here: {error}"));
+        let why = "exited and left nothing that Tasuki could stop, but its check succeeds: another service manager (systemd, a container engine) runs it, and would keep it running here after a failover";
         Err(ExecError::Elsewhere { what: run.what(), why: format!("{why}{but}") })
     }
 
-    /// Whether a program runs here; what runs is adopted. Starts and stops nothing. What stands still
-    /// does not run: a start has it go on, once there is a lease for it.
+    /// Whether a program runs here; a running one is adopted. Starts and stops nothing. A frozen program
+    /// counts as stopped: a start thaws it once there is a lease.
     ///
     /// # Errors
-    /// When that cannot be found out.
+    /// If the records or processes cannot be read.
     pub fn probe(&self, program: Program<'_>) -> Result<Found, ExecError> {
         let cell = self.cell(&program, Part::Main);
         if cell.is_frozen().map_err(ExecError::io(cell_name(&cell)))? {
@@ -272,33 +268,33 @@ impl Launcher {
         })
     }
 
-    /// The programs of which something runs here, or that count as running.
+    /// The programs that have processes or a record here.
     ///
     /// # Errors
-    /// When that cannot be found out.
+    /// If the records or processes cannot be read.
     pub fn running(&self) -> Result<BTreeSet<(GroupName, ResourceName)>, ExecError> {
-        let failed = || ExecError::io("looking for what runs");
+        let failed = || ExecError::io("listing running programs");
         let recorded = self.records.all().map_err(failed())?;
         let confined = self.confinement.running().map_err(failed())?;
         let recorded = recorded.into_iter().map(|record| (record.group, record.resource));
         Ok(recorded.chain(confined.into_keys()).collect())
     }
 
-    /// What a lease's end has left here: frozen, or running on. With the ownership it is of. To be
-    /// asked by a node that has just started, before it starts anything.
+    /// The programs that were left frozen or running at lease expiry, with their epochs. A new node must call
+    /// this before it starts anything.
     ///
     /// # Errors
-    /// When that cannot be found out.
+    /// If the records cannot be read.
     pub fn left_at_lease_end(&self) -> Result<Vec<(GroupName, ResourceName, Epoch)>, ExecError> {
-        let records = self.records.all().map_err(ExecError::io("looking for what was left"))?;
+        let records = self.records.all().map_err(ExecError::io("listing programs left at lease expiry"))?;
         let left = records.into_iter().filter(|record| record.content.at_lease_end != AtLeaseEnd::Stop);
         Ok(left.map(|record| (record.group, record.resource, record.epoch)).collect())
     }
 
-    /// Ends what a lease's end has left of this ownership; what is of another one stays.
+    /// Kills a program that was left at lease expiry, if it has this epoch.
     ///
     /// # Errors
-    /// When something did not end although it was killed.
+    /// If a killed process does not exit.
     pub async fn end_left(
         &self,
         group: &GroupName,
@@ -313,10 +309,10 @@ impl Launcher {
         self.records.remove(group, resource).map_err(ExecError::io("record"))
     }
 
-    /// Ends whatever runs of a resource that no configuration speaks of any more.
+    /// Stops all processes of a resource that is no longer configured.
     ///
     /// # Errors
-    /// When something did not end although it was killed.
+    /// If a killed process does not exit.
     pub async fn clean(&self, group: &GroupName, resource: &ResourceName) -> Result<(), ExecError> {
         let cell = self.confinement.cell(group, resource, Part::Main);
         self.end(&cell, Duration::ZERO, clock::now() + KILL_PATIENCE).await?;
@@ -324,11 +320,10 @@ impl Launcher {
         self.records.remove(group, resource).map_err(ExecError::io("record"))
     }
 
-    /// The last lines that a resource's programs printed on this server, oldest first: at most so many, and
-    /// none from before `since`.
+    /// At most `most` of the last lines that a resource printed on this server since `since`, oldest first.
     ///
     /// # Errors
-    /// When they cannot be read.
+    /// If they cannot be read.
     pub async fn printed(
         &self,
         group: &GroupName,
@@ -340,7 +335,8 @@ impl Launcher {
         blocking(move || outputs.printed(&group, &resource, most, since)).await
     }
 
-    /// Goes on with the output of what runs, and keeps it bounded; to be spawned once, at the node's start.
+    /// Resumes capturing the output of running programs, and bounds its size. Spawn it once, when the node
+    /// starts.
     pub fn tend(&self) -> impl Future<Output = ()> + Send + 'static {
         let launcher = self.clone();
         async move {
@@ -352,7 +348,7 @@ impl Launcher {
             let mut ticks = tokio::time::interval(TEND_EVERY);
             loop {
                 if let Err(error) = &tended {
-                    tracing::warn!(%error, "captured output could not be tended");
+                    tracing::warn!(%error, "cannot maintain the captured output");
                 }
                 ticks.tick().await;
                 let logs = launcher.layout.logs();
@@ -366,10 +362,10 @@ impl Launcher {
         let record = self.records.read(program.group, program.resource).map_err(ExecError::io(name()))?;
         let members = self.cell(program, Part::Main).members().map_err(ExecError::io(name()))?;
         let Some(record) = record else {
-            let left = "something of it runs that no record speaks of";
+            let left = "it has running processes but no record";
             return Ok((!members.is_empty()).then_some(Adoptable::Broken(left)));
         };
-        // Without a lease somebody else may have owned it meanwhile.
+        // Without a lease, another server may have owned it meanwhile.
         if record.content.at_lease_end != AtLeaseEnd::Stop && record.epoch != program.epoch {
             return Ok(Some(Adoptable::Left));
         }
@@ -377,7 +373,7 @@ impl Launcher {
         let process = record.process.filter(|process| process.open().is_some());
         Ok(match record.phase {
             Phase::Starting => Some(Adoptable::Broken("its start was interrupted")),
-            // What it left has ended since: a control group hides nothing, as a mark may.
+            // The processes that it left have exited. Only a cgroup proves that: a mark can be removed.
             Phase::Up if record.left == Some(true) && members.is_empty() && !self.confinement.is_marked() => {
                 None
             }
@@ -437,7 +433,7 @@ impl Launcher {
         let at_lease_end = match program.at_lease_end {
             AtLeaseEnd::Freeze if !self.confinement.can_freeze() => {
                 let (group, resource) = (program.group, program.resource);
-                tracing::error!(%group, %resource, "TSK-1073: nothing can be frozen here; stopped instead");
+                tracing::error!(%group, %resource, "TSK-1073: freezing is not available here; it will be stopped instead");
                 AtLeaseEnd::Stop
             }
             AtLeaseEnd::RunOn if self.confinement.is_marked() => AtLeaseEnd::Stop,
@@ -445,26 +441,26 @@ impl Launcher {
         };
         let content = ExecRecord { phase, wait: program.config.wait, process, left, at_lease_end };
         let written = self.records.write(program.group, program.resource, program.epoch, content);
-        written.map_err(ExecError::io("record of what runs"))
+        written.map_err(ExecError::io("record of the running program"))
     }
 
     fn forget(&self, program: &Program<'_>) -> Result<(), ExecError> {
         let removed = self.records.remove(program.group, program.resource);
-        removed.map_err(ExecError::io("record of what runs"))
+        removed.map_err(ExecError::io("record of the running program"))
     }
 }
 
-/// What a look at the records and the kernel found.
+/// A program's state according to its record and its processes.
 enum Adoptable {
-    /// It is up; with its process, if that is what runs.
+    /// Up, with its main process if it is asynchronous.
     Up(Option<ProcessId>),
-    /// Something of it is there, but it is not up.
+    /// It has processes or a record, but is not up.
     Broken(&'static str),
-    /// A lease's end left it, of another ownership.
+    /// Left at lease expiry, under another epoch.
     Left,
 }
 
-/// Has a program's place keep to its limits. One that runs without them is better than none: that is said.
+/// Applies a program's limits. If that fails, the program runs without them, and this returns a warning.
 fn hold_to(cell: &Cell, limits: &ProgramLimits) -> io::Result<Option<String>> {
     if !limits.need_control_group() {
         return Ok(None);
@@ -485,7 +481,7 @@ fn watch_child(mut child: Child, output: Output) -> Ended {
     ended
 }
 
-/// A login session made for a program (`su -`) takes it to another control group, a moment after its start.
+/// A login session (`su -`) moves a program to another cgroup shortly after its start.
 fn bring_back_later(cell: &Cell, process: Option<ProcessId>) {
     let (Some(cgroup), Some(process)) = (cell.cgroup().map(Path::to_owned), process) else { return };
     tokio::spawn(async move {
@@ -516,7 +512,7 @@ fn failed(run: &Run<'_>, status: std::process::ExitStatus, output: &Output) -> E
     ExecError::Failed { what: run.what(), how: describe(status), code: status.code(), output: output.last() }
 }
 
-/// A command that takes too long, with the processes in it and the last of its output.
+/// Describes a command that timed out, with its processes and the end of its output.
 fn told(what: &str, cell: &Cell, output: &Output) -> String {
     let members = cell.members().unwrap_or_default();
     let commands: Vec<String> = members

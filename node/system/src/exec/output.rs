@@ -1,10 +1,9 @@
-//! What programs print: one bounded file per resource.
+//! Captures the output of programs, in one bounded file per resource.
 //!
-//! A program prints into a pipe that has a name, and that it holds open for reading too: so it goes on
-//! while the node restarts, and the next node finds the pipe. A thread of the node's own moves what comes
-//! into the file, and begins the file anew before it is longer than it may be. What cannot be written, on a
-//! full disk, is dropped: a program never fails over its output. The file is of one boot and in memory; what
-//! outlives it is kept by [`Kept`].
+//! A program writes to a named pipe that it also holds open for reading, so it survives a restart of the
+//! node, and the next node finds the pipe. A thread of the node copies the pipe to the file and rotates that.
+//! Output that cannot be written, as on a full disk, is dropped, so that it never fails a program. The file
+//! is in memory and lasts for one boot; [`Kept`] is the persistent copy.
 
 use std::{
     collections::BTreeMap,
@@ -35,21 +34,21 @@ use tasuki_core::{
 use super::kept::{Kept, Line};
 use crate::{printed::harmless, records};
 
-/// No file is longer; one older part is kept beside it.
+/// A file is rotated at this size. One older file is kept.
 const LIMIT: u64 = 1 << 20;
-/// What a pipe holds while nobody reads: enough for a restart of the node.
+/// Pipe capacity: enough for the output during a restart of the node.
 const PIPE: usize = 1 << 20;
-/// After each round, so that a program that does nothing but print does not take a processor for it.
+/// Pause after each round, so that a program that prints constantly does not cost a whole CPU.
 const BREATHER: Duration = Duration::from_millis(2);
-/// How often the thread looks whether it is still needed.
+/// Milliseconds between the thread's checks whether it is still needed.
 const STILL_NEEDED: u16 = 1000;
-/// How much of the end goes into an error's text.
+/// How much of the end of the output goes into an error message.
 const LAST_BYTES: u64 = 2048;
 const LAST_LINES: usize = 5;
-/// What agents and action scripts begin the line with that says why.
+/// Prefixes with which agents and action scripts mark their failure reason.
 const MARKS: [&str; 2] = [REASON, "CRS_ERROR:"];
 
-/// The captured output of one server's programs. Clones are the same one.
+/// The captured output of one server's programs. Clones share it.
 #[derive(Clone, Debug)]
 pub(super) struct Outputs(Arc<Inner>);
 
@@ -63,9 +62,9 @@ struct Inner {
 
 #[derive(Debug, Default)]
 struct Open {
-    /// There once the thread runs.
+    /// Set once the thread runs.
     ready: Option<Arc<Epoll>>,
-    /// By name, where among all.
+    /// Indices into `all`.
     names: BTreeMap<String, usize>,
     all: Vec<Stream>,
 }
@@ -89,13 +88,12 @@ pub(super) struct Output {
 }
 
 impl Outputs {
-    /// `kept` is the folder that outlives the boot.
+    /// `kept` is the directory of the persistent copy.
     pub(super) fn new(logs: PathBuf, pipes: PathBuf, kept: PathBuf) -> Self {
         Self(Arc::new(Inner { logs, pipes, kept: Kept::new(kept), open: Mutex::default() }))
     }
 
-    /// The last lines that a resource's programs printed here, oldest first: at most so many, and none from
-    /// before `since`. Reads the disk.
+    /// At most `most` of a resource's last lines since `since`, oldest first. Reads the disk.
     pub(super) fn printed(
         &self,
         group: &GroupName,
@@ -114,17 +112,17 @@ impl Outputs {
         self.0.kept.last(&name, most, since)
     }
 
-    /// Opens the resource's output for a program; what was printed already is not of this run.
+    /// Opens a resource's output for a new run, which excludes earlier output.
     pub(super) fn open(&self, group: &GroupName, resource: &ResourceName) -> io::Result<(Output, File)> {
         let name = records::file_name(group, resource);
         let stream = self.stream(&name)?;
         let from = locked(&stream).catch_up();
-        // For reading too: a program whose reader is gone would be killed by its next word.
+        // Also for reading: without a reader, the program's next write would raise SIGPIPE.
         let file = OpenOptions::new().read(true).write(true).open(self.0.pipe(&name))?;
         Ok((Output { stream, from }, file))
     }
 
-    /// Goes on with what the programs print that a node before has left, and removes the pipes of others.
+    /// Resumes reading the pipes of programs that a previous node left running, and removes other pipes.
     pub(super) fn go_on(&self, runs: impl Fn(&GroupName, &ResourceName) -> bool) -> io::Result<()> {
         let Some(pipes) = present(fs::read_dir(&self.0.pipes))? else { return Ok(()) };
         for entry in pipes {
@@ -133,7 +131,7 @@ impl Outputs {
             match records::parse_file_name(&name) {
                 Some((group, resource)) if runs(&group, &resource) => drop(self.stream(&name)?),
                 _ => {
-                    // Opened meanwhile, it is somebody's.
+                    // Keep a pipe that was opened meanwhile.
                     let open = self.0.open.lock().unwrap_or_else(PoisonError::into_inner);
                     if !open.names.contains_key(&name) {
                         present(fs::remove_file(entry.path()))?;
@@ -171,7 +169,7 @@ impl Outputs {
         Ok(stream)
     }
 
-    /// Starts the thread that moves what is printed.
+    /// Starts the copying thread.
     fn start(&self) -> io::Result<Arc<Epoll>> {
         let ready = Arc::new(Epoll::new(EpollCreateFlags::EPOLL_CLOEXEC)?);
         let (inner, events) = (Arc::downgrade(&self.0), ready.clone());
@@ -190,7 +188,7 @@ fn locked(stream: &Stream) -> MutexGuard<'_, Moving> {
     stream.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Until nobody has the outputs any more.
+/// The copying thread. Ends when the outputs are dropped.
 fn move_all(inner: &Weak<Inner>, ready: &Epoll) {
     let mut events = [EpollEvent::empty(); 64];
     loop {
@@ -209,7 +207,7 @@ fn move_all(inner: &Weak<Inner>, ready: &Epoll) {
 }
 
 impl Moving {
-    /// Moves what has been printed, at most as much as a pipe holds; how long the file is then.
+    /// Copies pending output, at most one pipe's capacity. Returns the file's new length.
     fn catch_up(&mut self) -> u64 {
         let mut buffer = [0; 1 << 16];
         let mut moved = 0;
@@ -239,7 +237,7 @@ impl Moving {
 }
 
 impl Output {
-    /// The last lines of this run, led in by `; last output: `; empty when it printed nothing.
+    /// The last lines of this run, prefixed with `; last output: `. Empty if it printed nothing.
     pub(super) fn last(&self) -> String {
         let text = harmless(&self.read_end().unwrap_or_default(), false);
         let lines: Vec<&str> = text.lines().filter(|line| !line.trim().is_empty()).collect();
@@ -257,7 +255,7 @@ impl Output {
         let mut stream = locked(&self.stream);
         let length = stream.catch_up();
         let mut file = File::open(&stream.path)?;
-        // Begun anew, the file is shorter than where this run began.
+        // After a rotation, the file is shorter than this run's start offset.
         let from = if length < self.from { 0 } else { self.from };
         file.seek(SeekFrom::Start(from.max(length.saturating_sub(LAST_BYTES))))?;
         let mut bytes = Vec::new();
@@ -274,7 +272,7 @@ pub(super) fn reason(printed: &str) -> Option<&str> {
         .find_map(|line| MARKS.iter().find_map(|mark| Some(line.trim().strip_prefix(mark)?.trim())))
 }
 
-/// Empties files that are too long: programs that an older version started print into them directly.
+/// Rotates oversized files. Programs that an older version started write to them directly.
 pub(super) fn cut_all(folder: &Path) -> io::Result<()> {
     for entry in fs::read_dir(folder)? {
         let path = entry?.path();
@@ -286,11 +284,11 @@ pub(super) fn cut_all(folder: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Copies and empties a file: whoever has it open goes on with it.
+/// Rotates by copying and truncating, so that open descriptors stay valid.
 fn begin_anew(path: &Path) -> io::Result<()> {
     let older = path.with_extension("log.1");
     if let Err(error) = fs::copy(path, &older) {
-        tracing::debug!(path = %path.display(), %error, "the older part was dropped");
+        tracing::debug!(path = %path.display(), %error, "rotated output was dropped");
         let _half_of_it_helps_nobody = fs::remove_file(older);
     }
     OpenOptions::new().write(true).open(path)?.set_len(0)
@@ -327,7 +325,7 @@ mod tests {
             Self { folder, outputs, group: "g".into(), resource: "r".into() }
         }
 
-        /// As a node that starts after this one.
+        /// The outputs of a restarted node.
         fn next(&self) -> Outputs {
             let Inner { logs, pipes, .. } = &*self.outputs.0;
             Outputs::new(logs.clone(), pipes.clone(), self.folder.path().join("kept"))

@@ -1,4 +1,4 @@
-//! Running one command in a resource's place, through the trampoline.
+//! Spawns one command through the trampoline.
 
 use std::{
     collections::BTreeMap,
@@ -26,35 +26,32 @@ use super::{
 };
 use crate::{confinement::Cell, process::ProcessId};
 
-/// Where programs without a folder in their name are looked for.
+/// The search path if `PATH` is not set.
 const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 /// One command, ready to run.
 #[derive(Debug)]
 pub(super) struct Run<'a> {
     pub(super) command: &'a [String],
-    /// Relative programs are meant from here.
+    /// Relative program paths are resolved from here.
     pub(super) base: &'a Path,
     pub(super) directory: Option<&'a Path>,
     pub(super) user: Option<&'a str>,
     pub(super) environment: BTreeMap<String, String>,
     pub(super) place: Place<'a>,
-    /// It ends by itself, and what it leaves belongs to its resource.
+    /// The command exits by itself, and the processes that it leaves belong to its resource.
     pub(super) leaves: bool,
-    /// Each of its processes may have so many files open; as many as Tasuki's own otherwise.
+    /// The limit on open files per process. By default, Tasuki's own.
     pub(super) open_files: Option<u32>,
 }
 
 /// Where a command runs.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Place<'a> {
-    /// In its resource's place, which outlives the node.
+    /// In its resource's cell, where it outlives the node.
     Cell(&'a Cell),
-    /// Beside the node, and no longer than it.
-    WithNode {
-        /// Its nice value.
-        nice: i8,
-    },
+    /// As a child that dies with the node.
+    WithNode { nice: i8 },
 }
 
 /// A program that runs.
@@ -64,15 +61,15 @@ pub(super) struct Executed {
     left: pipe::Receiver,
 }
 
-/// What there is to say of what a command left.
+/// The report on the processes that a command left.
 #[derive(Debug, Default)]
 pub(super) struct Left {
     pub(super) remarks: Vec<String>,
-    /// Why the start has failed all the same.
+    /// Why the start failed although the command succeeded.
     pub(super) failure: Option<String>,
 }
 
-/// A process that has been made and may not be the program yet.
+/// A spawned process that may still be the trampoline.
 #[derive(Debug)]
 pub(super) struct Begun {
     pub(super) child: Child,
@@ -82,17 +79,17 @@ pub(super) struct Begun {
 }
 
 impl Run<'_> {
-    /// The command as people know it, without its passwords.
+    /// The command line for messages, with passwords masked.
     pub(super) fn what(&self) -> String {
         without_secrets(self.command.iter().map(String::as_str))
     }
 
-    /// Makes the process, in its place.
+    /// Finds the program and spawns it.
     pub(super) fn begin(&self, output: fs::File) -> Result<Begun, ExecError> {
         self.begin_as(&self.find_program()?, output)
     }
 
-    /// The same, with the program that was found.
+    /// Spawns `program`.
     pub(super) fn begin_as(&self, program: &Path, output: fs::File) -> Result<Begun, ExecError> {
         let what = self.what();
         let failed = |source| ExecError::Io { what: what.clone(), source };
@@ -101,7 +98,7 @@ impl Run<'_> {
         }
         let (report, report_writer) = io::pipe().map_err(failed)?;
 
-        // The very file this process runs, also while it is being replaced by another version.
+        // This process's own executable, even while an upgrade replaces the file.
         let mut command = Command::new("/proc/self/exe");
         command.arg0("tasuki").arg(TRAMPOLINE_COMMAND);
         command.arg("--parent").arg(std::process::id().to_string());
@@ -146,7 +143,7 @@ impl Run<'_> {
         given.or_else(|| std::env::var("PATH").ok()).unwrap_or_else(|| DEFAULT_PATH.to_owned())
     }
 
-    /// Where the program is. May wait for a disk.
+    /// Resolves the program's path. May block on a disk.
     pub(super) fn find_program(&self) -> Result<PathBuf, ExecError> {
         let name = Path::new(self.command.first().map_or("", String::as_str));
         if name.components().count() == 1 && name.is_relative() && !name.starts_with(".") {
@@ -166,7 +163,7 @@ impl Run<'_> {
 }
 
 impl Begun {
-    /// Waits until the process has turned into the program.
+    /// Waits until the trampoline has executed the program.
     pub(super) async fn executed(mut self) -> Result<Executed, ExecError> {
         let mut first = [0];
         let read = self.report.read(&mut first).await.map_err(ExecError::io(self.what.clone()))?;
@@ -182,7 +179,7 @@ impl Begun {
 }
 
 impl Executed {
-    /// What the command has left, once it has ended.
+    /// Reads the report, after the command has exited.
     pub(super) async fn left(mut self) -> io::Result<Left> {
         let mut text = String::new();
         self.left.read_to_string(&mut text).await?;
@@ -197,8 +194,8 @@ impl Executed {
     }
 }
 
-/// What scripts are told of the machine: where Tasuki is installed, so that `$CLP_PATH/bin` has its programs,
-/// and the kernel's version.
+/// Variables about the machine: the installation prefix (Tasuki's programs are in `$CLP_PATH/bin`) and the
+/// kernel version.
 fn machine() -> impl Iterator<Item = (&'static str, &'static str)> {
     static MACHINE: OnceLock<[(&str, Option<String>); 2]> = OnceLock::new();
     let known = MACHINE.get_or_init(|| {

@@ -1,4 +1,5 @@
-//! Stopping programs. Stopped is what no longer runs, whatever a stop command says of it.
+//! Stops programs. A program counts as stopped when its processes are gone, whatever its stop command
+//! reports.
 
 use std::time::Duration;
 
@@ -12,30 +13,30 @@ use crate::{
     confinement::{Cell, ConfinementError, Part},
 };
 
-/// How long what was killed may take to be gone. More means a disk that does not answer.
+/// How long killed processes may take to exit. Longer suggests a hung disk.
 pub(super) const KILL_PATIENCE: Duration = Duration::from_secs(5);
-/// What a stop command leaves behind gets a SIGTERM after this.
+/// Processes that survive the stop command get SIGTERM after this.
 const LEFTOVER_GRACE: Duration = Duration::from_secs(1);
 
 impl Launcher {
-    /// Stops a program; returns when nothing of it runs, with what its stop command had to complain about.
+    /// Stops a program, and returns when its processes are gone, with a warning if the stop command failed.
     ///
-    /// The stop command, if there is one, or SIGTERM; then until the stop time-out for what runs
-    /// to end; then SIGKILL.
+    /// Runs the stop command, or sends SIGTERM if there is none, waits until the stop timeout, then sends
+    /// SIGKILL.
     ///
     /// # Errors
-    /// When something did not end although it was killed; or when the stop command failed, and its start
-    /// had left nothing whose end could be seen.
+    /// If a killed process does not exit, or if the stop command fails and the start left no process whose
+    /// exit could confirm the stop.
     pub async fn stop(&self, program: Program<'_>) -> Result<Option<String>, ExecError> {
         let cell = self.cell(&program, Part::Main);
-        // What stands still cannot end by itself.
+        // Frozen processes cannot exit by themselves.
         if cell.is_frozen().map_err(ExecError::io(cell_name(&cell)))? {
             self.kill(&cell).await?;
         }
         let record = self.records.read(program.group, program.resource).ok().flatten();
         let record = record.map(|record| record.content);
         let process = record.as_ref().and_then(|record| record.process);
-        // Only while it lives: its number may be another's since.
+        // Only if it is alive: its pid may have been reused.
         if let Some(leader) = process.filter(|process| process.open().is_some()) {
             cell.know_leader(leader);
         }

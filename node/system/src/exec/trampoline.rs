@@ -1,6 +1,5 @@
-//! The few steps between the node and a program: this binary run once more, which enters the
-//! resource's control group, becomes the right user, and turns into the program. So the node needs
-//! no code between fork and exec.
+//! The trampoline between the node and a program: this executable, run again, enters the resource's cgroup,
+//! switches user and executes the program. So the node runs no code between fork and exec.
 
 use std::{
     convert::Infallible,
@@ -30,10 +29,10 @@ pub const TRAMPOLINE_COMMAND: &str = "__run";
 /// How much memory a program may lock, in bytes: as much as systemd grants its services.
 const LOCKED_MEMORY: u64 = 8 << 20;
 
-/// What the arguments say.
+/// The parsed arguments.
 #[derive(Debug, Default)]
 struct Order {
-    /// The node: if it is gone already, nothing is to be started any more.
+    /// The node's pid. If the node has exited, nothing is started.
     parent: i32,
     cgroup: Option<PathBuf>,
     user: Option<String>,
@@ -42,13 +41,13 @@ struct Order {
     open_files: Option<u64>,
     /// It belongs to no resource, and must not outlive the node.
     with_node: bool,
-    /// It ends by itself, and what it leaves is looked after.
+    /// It exits by itself, and the processes that it leaves are tracked.
     leaves: bool,
     command: Vec<OsString>,
 }
 
-/// Becomes the program that `arguments` name. What goes wrong is written to the pipe that is this
-/// process's standard input, which closes by itself once the program runs.
+/// Executes the program that `arguments` name. Errors go to the pipe on standard input, which closes on a
+/// successful exec.
 pub fn trampoline(arguments: impl Iterator<Item = OsString>) -> ! {
     let why = match take_report() {
         Ok(mut report) => {
@@ -81,13 +80,13 @@ fn parse(mut arguments: impl Iterator<Item = OsString>) -> Result<Order, String>
         let value = arguments.next().ok_or_else(|| format!("{} has no value", name.display()))?;
         let text = || value.to_str().map(str::to_owned).ok_or("not UTF-8".to_owned());
         match name.to_str() {
-            Some("--parent") => order.parent = text()?.parse().map_err(|_| "--parent is no number")?,
+            Some("--parent") => order.parent = text()?.parse().map_err(|_| "--parent is not a number")?,
             Some("--cgroup") => order.cgroup = Some(value.into()),
             Some("--user") => order.user = Some(text()?),
             Some("--dir") => order.directory = Some(value.into()),
-            Some("--nice") => order.nice = Some(text()?.parse().map_err(|_| "--nice is no number")?),
+            Some("--nice") => order.nice = Some(text()?.parse().map_err(|_| "--nice is not a number")?),
             Some("--open-files") => {
-                order.open_files = Some(text()?.parse().map_err(|_| "--open-files is no number")?);
+                order.open_files = Some(text()?.parse().map_err(|_| "--open-files is not a number")?);
             }
             Some("--end") => order.with_node = text()? == "with-node",
             Some("--left") => order.leaves = text()? == "kept",
@@ -99,8 +98,8 @@ fn parse(mut arguments: impl Iterator<Item = OsString>) -> Result<Order, String>
 
 fn become_program(order: Order, report: &mut File) -> Result<Infallible, String> {
     let failed = |step: &str, error: &dyn std::fmt::Display| format!("{step}: {error}");
-    // Until this process is in its control group the guard cannot find it; so it must not outlive
-    // the node. The node may have died before this took effect, hence the look at the parent.
+    // The guard cannot find this process until it is in its cgroup, so it must not outlive the node. The node
+    // may have died before the signal was set, hence the check of the parent.
     set_pdeathsig(Signal::SIGKILL).map_err(|error| failed("parent death signal", &error))?;
     if getppid().as_raw() != order.parent {
         return Err("the node has ended".to_owned());
@@ -117,10 +116,10 @@ fn become_program(order: Order, report: &mut File) -> Result<Infallible, String>
     }
 
     crate::scheduling::expose_to_oom_killer(None);
-    // The guard needs real-time priority; what it watches over must not outrank it.
+    // The guard needs real-time priority, and resources must not outrank it.
     let never = Rlimit { current: Some(0), maximum: Some(0) };
     setrlimit(Resource::Rtprio, never).map_err(|error| failed("real-time priority", &error))?;
-    // The guard may lock all of its memory. Whoever needs that too can still ask for it.
+    // Do not inherit the guard's limit on locked memory. A program can still raise its own.
     let locked = getrlimit(Resource::Memlock);
     let usual = locked.current.map_or(LOCKED_MEMORY, |now| now.min(LOCKED_MEMORY));
     let usual = Rlimit { current: Some(usual), ..locked };
@@ -148,10 +147,10 @@ fn become_program(order: Order, report: &mut File) -> Result<Infallible, String>
     }
     if let Some(directory) = &order.directory {
         std::env::set_current_dir(directory)
-            .map_err(|error| failed(&format!("folder {}", directory.display()), &error))?;
+            .map_err(|error| failed(&format!("directory {}", directory.display()), &error))?;
     }
-    // From here on it belongs to its resource and outlives the node; or it ends with the node, which
-    // has to be said again after a change of the user.
+    // From here on it belongs to its resource and outlives the node. Or it dies with the node, and the signal
+    // must be set again after a change of user.
     let at_the_nodes_end = order.with_node.then_some(Signal::SIGKILL);
     set_pdeathsig(at_the_nodes_end).map_err(|error| failed("parent death signal", &error))?;
     if order.with_node && getppid().as_raw() != order.parent {
@@ -161,9 +160,9 @@ fn become_program(order: Order, report: &mut File) -> Result<Infallible, String>
     Err(command.exec().to_string())
 }
 
-/// Who started the node may have had signals ignored, as a shell does for what it puts into the background,
-/// and a program would be deaf to them too.
-#[allow(unsafe_code)] // what handles a signal can be anything
+/// Resets all signals to their defaults. The node may have inherited ignored ones, as from a shell's
+/// background job, and the program would too.
+#[allow(unsafe_code)] // changing a signal's disposition is unsafe
 fn hear_signals() {
     for signal in Signal::iterator() {
         // SAFETY: no handler is installed, only taken out; what is ignored or handled so far is not needed

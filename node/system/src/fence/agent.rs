@@ -1,5 +1,5 @@
-//! A fence agent of the ClusterLabs contract: told on its standard input what to do, one
-//! `name=value` a line; exit code 0 is done, 1 failed, and 2 of a status or monitor means off.
+//! Runs a ClusterLabs fence agent, which reads one `name=value` per line from standard input. Exit code 0 is
+//! success, 1 is failure, and 2 from `status` or `monitor` means off.
 
 use std::{collections::BTreeMap, fmt::Write, path::Path, time::Duration};
 
@@ -15,7 +15,7 @@ use super::{
 pub struct Agent<'a> {
     /// Its program: a name, or a path.
     pub program: &'a Path,
-    /// What it is told beside the action and the port.
+    /// Its parameters besides the action and the port.
     pub parameters: &'a BTreeMap<String, String>,
     /// The server's name in the cluster.
     pub target: &'a str,
@@ -38,12 +38,11 @@ impl Agent<'_> {
         run.to_its_end(limit).await
     }
 
-    /// What the agent reads. Of names that come twice it takes the last; `port` is what older agents
-    /// call the plug.
+    /// The agent's input. The last of two equal names wins. `port` is older agents' name for `plug`.
     fn input(&self, action: &str) -> String {
         let mut text = String::new();
         for (name, value) in self.parameters {
-            let _ = writeln!(text, "{name}={value}"); // a String takes everything
+            let _ = writeln!(text, "{name}={value}"); // cannot fail
         }
         let (target, port) = (self.target, self.port);
         let _ = write!(text, "action={action}\nnodename={target}\nplug={port}\nport={port}\n");
