@@ -1,18 +1,18 @@
-//! What stands in the registry, word by word: every type that its log entries and snapshots are made
-//! of, with its fields and variants. A new word needs a new level, or a member with an older program
-//! could not read it, or would silently leave it out (`docs/upgrade.md`). The compiler asks for the
-//! variants of commands and reasons; this asks for the rest.
+//! Pins the serialized names of the registry's log entries and snapshots: every type, variant and field.
 //!
-//! `UPDATE=1 cargo test -p tasuki-tests --test structure registry_words` writes the list anew: do that
-//! together with the level, or when you are sure that no program ever wrote or will write the word before.
+//! A new name needs a new feature level, because a member with an older program would reject or drop it
+//! (`docs/upgrade.md`). Add it with `UPDATE=1 cargo test -p tasuki-tests --test structure registry_words`.
+//! No name may ever disappear, and `UPDATE=1` does not accept that. A Rust name may change if
+//! `#[serde(rename = "…")]` keeps the serialized one.
 
 use std::{
+    collections::{BTreeMap, BTreeSet},
     env, fs,
     path::{Path, PathBuf},
 };
 
-/// Where the types of log entries and snapshots are.
-const PLACES: [&str; 7] = [
+/// The sources below `actors/core/src` that define the types of log entries and snapshots.
+const SOURCES: [&str; 7] = [
     "registry",
     "reason.rs",
     "config",
@@ -22,82 +22,116 @@ const PLACES: [&str; 7] = [
     "membership/tie_break.rs",
 ];
 
-fn core() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../actors/core/src")
+fn read_sources(path: &Path) -> Vec<String> {
+    if path.is_file() {
+        return vec![fs::read_to_string(path).unwrap()];
+    }
+    let entries = fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path());
+    // Neither `apply` nor the tests define stored types.
+    let wanted = |path: &PathBuf| {
+        let stem = path.file_stem().unwrap();
+        stem != "apply" && stem != "tests" && (path.is_dir() || path.extension().is_some_and(|it| it == "rs"))
+    };
+    entries.filter(wanted).flat_map(|path| read_sources(&path)).collect()
 }
 
-fn golden() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("golden/registry_words.txt")
+fn is_name(letter: char) -> bool {
+    letter.is_alphanumeric() || letter == '_'
 }
 
-fn files(place: &Path, found: &mut Vec<PathBuf>) {
-    if place.is_file() {
-        found.push(place.to_owned());
-        return;
-    }
-    let mut inside: Vec<PathBuf> = fs::read_dir(place).unwrap().map(|entry| entry.unwrap().path()).collect();
-    inside.sort();
-    for path in inside {
-        let name = path.file_name().unwrap().to_string_lossy().into_owned();
-        if path.is_dir() || name.ends_with(".rs") {
-            // Neither `apply` nor tests have types that are stored.
-            if !["apply", "apply.rs", "tests", "tests.rs"].contains(&&*name) {
-                files(&path, found);
-            }
+/// The serde attributes in front of an item: its `rename`, and the others that affect the format.
+fn serde_attributes(attributes: &str) -> (Option<&str>, String) {
+    let lists = attributes.split("#[serde(").skip(1).map(|rest| rest.split(")]").next().unwrap());
+    let (mut rename, mut others) = (None, String::new());
+    for part in lists.flat_map(|list| list.split(',')).map(str::trim).filter(|part| !part.is_empty()) {
+        match part.split_once(" = ") {
+            Some(("rename", name)) => rename = Some(name.trim_matches('"')),
+            // These name Rust functions.
+            Some((key @ ("default" | "skip_serializing_if" | "with"), _)) => others += &format!(" #{key}"),
+            _ => others += &format!(" #{part}"),
         }
     }
+    (rename, others)
 }
 
-/// The types of one file that can be read back, with what is in them.
-fn words(text: &str) -> Vec<String> {
-    let mut found = Vec::new();
-    let (mut derives, mut inside) = (String::new(), false);
-    for line in text.lines() {
-        let trimmed = line.trim();
-        if inside {
-            inside = line != "}";
-            let says = !trimmed.is_empty() && !trimmed.starts_with("//");
-            if says && inside {
-                found.push(line.to_owned());
-            }
+/// One line for each deserializable type, variant and field, such as `Command.MoveGroup.to: ServerName`.
+fn serialized_names(sources: &[String]) -> BTreeSet<String> {
+    let (mut found, mut renamed) = (Vec::new(), BTreeMap::new());
+    let (mut attributes, mut parents) = (String::new(), Vec::new());
+    for line in sources.iter().flat_map(|source| source.lines()) {
+        let text = line.trim();
+        if text.is_empty() || text.starts_with("//") {
             continue;
         }
-        if trimmed.starts_with("#[derive(") || (!derives.is_empty() && !derives.contains(")]")) {
-            derives.push_str(trimmed);
+        if text.starts_with("#[") || !(attributes.is_empty() || attributes.ends_with(']')) {
+            attributes.push_str(text);
             continue;
         }
-        if trimmed.starts_with("#[") || trimmed.starts_with("//") {
-            continue;
+        let attributes = std::mem::take(&mut attributes);
+        let item = if parents.is_empty() {
+            let item = line.strip_prefix("pub struct ").or(line.strip_prefix("pub enum "));
+            item.filter(|_| attributes.contains("Deserialize"))
+        } else if text.starts_with('}') {
+            parents.pop();
+            None
+        } else {
+            Some(
+                text.trim_start_matches("pub ")
+                    .trim_start_matches("pub(super) ")
+                    .trim_start_matches("pub(crate) "),
+            )
+        };
+        let Some(item) = item else { continue };
+        let (name, rest) = item.split_at(item.find(|letter| !is_name(letter)).unwrap_or(item.len()));
+        let (rename, others) = serde_attributes(&attributes);
+        let serialized = rename.unwrap_or(name);
+        if parents.is_empty() && rename.is_some() {
+            renamed.insert(name.to_owned(), serialized.to_owned());
         }
-        let is_type = line.starts_with("pub struct ") || line.starts_with("pub enum ");
-        if is_type && derives.contains("Deserialize") {
-            found.push(line.trim_end_matches(" {").to_owned());
-            inside = line.ends_with('{');
+        let path = parents.iter().map(|parent| format!("{parent}.")).collect::<String>() + serialized;
+        found.push((path, rest.trim_end_matches([' ', '{', ',', ';']), others));
+        if text.ends_with('{') {
+            parents.push(serialized.to_owned());
         }
-        derives.clear();
     }
+    let with_serialized_types = |types: &str| -> String {
+        let word = |piece: &str| {
+            let name = piece.trim_end_matches(|letter| !is_name(letter));
+            renamed.get(name).map_or(piece.to_owned(), |old| piece.replacen(name, old, 1))
+        };
+        types.split_inclusive(|letter| !is_name(letter)).map(word).collect()
+    };
     found
+        .iter()
+        .map(|(path, types, others)| format!("{path}{}{others}", with_serialized_types(types)))
+        .collect()
 }
 
 #[test]
-fn every_word_of_the_registry_is_known_and_a_new_one_has_a_level() {
-    let mut all = Vec::new();
-    PLACES.iter().for_each(|place| files(&core().join(place), &mut all));
-    let mut text = String::new();
-    for file in all {
-        let words = words(&fs::read_to_string(&file).unwrap());
-        if !words.is_empty() {
-            let name = file.strip_prefix(core()).unwrap().display().to_string();
-            text.push_str(&format!("# {name}\n{}\n", words.join("\n")));
-        }
-    }
-    assert!(text.contains("    WatchdogArmed {\n") && text.contains("    pub watchdog: Option<Duration>,\n"));
+fn only_a_rename_that_changes_the_format_changes_the_names() {
+    let names = |source: &str| serialized_names(&[source.replace('|', "\n")]);
+    let before = names("#[derive(Deserialize)]|pub struct A {|pub next: Box<A>,|}");
+    assert_eq!(before, BTreeSet::from(["A".to_owned(), "A.next: Box<A>".to_owned()]));
+    let harmless = r#"#[derive(Deserialize)]|#[serde(rename = "A")]|pub struct B {|#[serde(rename = "next")]|pub tail: Box<B>,|}"#;
+    assert_eq!(names(harmless), before);
+    assert_ne!(names("#[derive(Deserialize)]|pub struct A {|pub tail: Box<A>,|}"), before);
+}
+
+#[test]
+fn no_serialized_name_disappears_and_a_new_one_has_a_level() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let sources = SOURCES.iter().flat_map(|path| read_sources(&root.join("../actors/core/src").join(path)));
+    let now = serialized_names(&sources.collect::<Vec<_>>());
+    assert!(now.contains("Command.WatchdogArmed"), "the sources were not understood");
+
+    let golden = root.join("golden/registry_words.txt");
+    let pinned: BTreeSet<String> = fs::read_to_string(&golden).unwrap().lines().map(str::to_owned).collect();
+    let gone: Vec<_> = pinned.difference(&now).collect();
+    assert!(gone.is_empty(), "stored registries use these names: {gone:#?}");
     if env::var_os("UPDATE").is_some() {
-        fs::write(golden(), &text).unwrap();
+        fs::write(golden, now.iter().map(|name| format!("{name}\n")).collect::<String>()).unwrap();
+    } else {
+        let new: Vec<_> = now.difference(&pinned).collect();
+        assert!(new.is_empty(), "these names need a feature level; see the head of this test: {new:#?}");
     }
-    let known = fs::read_to_string(golden()).unwrap();
-    for (now, then) in text.lines().zip(known.lines()) {
-        assert_eq!(now, then, "a word of the registry has changed: see the head of this test");
-    }
-    assert_eq!(text.lines().count(), known.lines().count(), "see the head of this test");
 }
