@@ -156,7 +156,7 @@ pub struct Context {
     present: Mutex<Option<Timing>>,
     /// The servers whose leases this one renews, while it leads.
     renewed: Mutex<BTreeSet<ServerName>>,
-    /// Whether this server, if it leads, holds back its decisions: see the core's verdict.
+    /// Whether this server, if it leads, suppresses its heartbeats to allow an election: see the core's verdict.
     pub still: AtomicBool,
     /// Limits bulk proposals.
     pub turns: Turns,

@@ -1,4 +1,4 @@
-//! What actors need from outside. `node` makes these real; `tests` have simulated twins.
+//! The traits through which actors reach the outside. `node` implements them, and `tests` has fakes.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -32,22 +32,21 @@ pub use volumes::{NoVolumes, Volumes};
 pub trait Clock: Send + Sync + 'static {
     /// `CLOCK_BOOTTIME`, in nanoseconds.
     fn now(&self) -> Timestamp;
-    /// Milliseconds since 1970, for people.
+    /// Milliseconds since 1970, for display.
     fn wall(&self) -> WallTime;
-    /// This boot, as the kernel names it.
+    /// The kernel's boot id.
     fn boot_id(&self) -> BootId;
 }
 
 /// How a call to a peer failed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum PeerError {
-    /// No connection on any path: the peer was not asked.
+    /// No connection on any path: the request was not sent.
     #[error("unreachable: {0}")]
     Unreachable(String),
-    /// The connection broke while the peer was asked: it may have done it, or may yet (R13).
+    /// The connection broke during the call: the peer may have executed it, or may yet (R13).
     #[error("the connection broke: {0}")]
     Broken(String),
-    /// No answer in time.
     #[error("no answer within {0:?}")]
     Timeout(Duration),
     /// The peer answered with an error.
@@ -58,13 +57,9 @@ pub enum PeerError {
 /// The calls that servers make to each other. Bodies are opaque to the transport.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PeerMethod {
-    /// Raft AppendEntries.
     Append,
-    /// Raft RequestVote.
     Vote,
-    /// Raft PreVote.
     PreVote,
-    /// Raft leadership transfer.
     TransferLeader,
     /// A whole Raft snapshot (large; sent in chunks).
     Snapshot,
@@ -75,11 +70,9 @@ pub enum PeerMethod {
 /// Where a peer can be reached: all its addresses, in order of heartbeat priority.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PeerAddress {
-    /// Which server.
     pub server: ServerName,
     /// Its gRPC addresses, best first.
     pub addresses: Vec<IpAddr>,
-    /// Its gRPC port.
     pub port: u16,
 }
 
@@ -96,7 +89,7 @@ pub trait PeerTransport: Send + Sync + 'static {
         ttl: Duration,
     ) -> Result<Bytes, PeerError>;
 
-    /// The key by which the others know this server's calls, if they have one.
+    /// The fingerprint of the key that authenticates this server's calls, if any.
     fn key(&self) -> Option<Fingerprint> {
         None
     }
@@ -105,173 +98,162 @@ pub trait PeerTransport: Send + Sync + 'static {
 /// One datagram between two servers on one heartbeat path.
 #[derive(Clone, Debug)]
 pub struct Datagram {
-    /// Who sent it; authenticated.
+    /// The authenticated sender.
     pub from: ServerName,
-    /// The network it came over.
     pub path: NetworkName,
-    /// Its content.
     pub body: Bytes,
 }
 
-/// Datagrams on the heartbeat paths, authenticated with the cluster's link key and lineage (R24).
-/// Lost, late and repeated ones are normal.
+/// Datagrams on the heartbeat paths, authenticated with the cluster's link key and cluster ID (R24). They may
+/// be lost, delayed or duplicated.
 pub trait LinkSocket: Send + Sync + 'static {
-    /// Sends one datagram; never blocks, loses it rather.
+    /// Sends one datagram, dropping it rather than blocking.
     fn send(&self, to: &ServerName, path: &NetworkName, body: &[u8]);
-    /// Where the peers are, after a configuration change.
+    /// Updates the peers' addresses after a configuration change.
     fn set_peers(&self, peers: BTreeMap<ServerName, BTreeMap<NetworkName, IpAddr>>);
-    /// What arrives; can be taken once.
+    /// The receiver of incoming datagrams; can be taken once.
     fn incoming(&self) -> Option<mpsc::Receiver<Datagram>>;
 }
 
-/// The guard process (see `node/system/src/guard`): it holds the lease's end and stops everything by itself.
+/// The guard process (see `node/system/src/guard`), which enforces lease expiry independently of the node.
 #[async_trait]
 pub trait Guard: Send + Sync + 'static {
-    /// The lease now ends at `end` (boot clock).
+    /// Extends the lease to `end` (boot clock).
     fn renew(&self, end: Timestamp);
-    /// Whether the guard holds a lease that has not ended: what runs may be adopted (R6).
+    /// The expiry of the guard's lease, if it is still valid; running resources may then be adopted (R6).
     fn lease_end(&self) -> Option<Timestamp>;
-    /// Whether the guard held no lease when it started this node: it had made sure that nothing of
-    /// the nodes before it runs. Not known, where this is not said.
+    /// Whether the guard held no lease when it started this node, and so had ensured that nothing from
+    /// earlier nodes runs. `false` if unknown.
     fn held_nothing(&self) -> bool {
         false
     }
-    /// The time-out of the watchdog that the guard has armed, if it has one.
+    /// The timeout of the guard's armed watchdog, if any.
     fn watchdog(&self) -> Option<Duration> {
         None
     }
-    /// This part of the node moves (O9). A guard that hears nothing of a part for a lease takes it
-    /// to hang.
+    /// Reports progress of a part of the node. The guard considers a part hung after a lease without a
+    /// report.
     fn alive(&self, _part: Watched) {}
-    /// A watcher has found that a part of the node hangs: the guard does what the configuration asks
-    /// for.
+    /// Reports a hung part of the node; the guard takes the configured action.
     fn hangs(&self, part: Watched, why: &str) {
         self.stand_down(&format!("{part} {why}"));
     }
-    /// Ends the lease now, with nothing left running; returns when the guard has acknowledged it
-    /// (R7).
+    /// Ends the lease now, with nothing left running. Returns once the guard has acknowledged it (R7).
     async fn end_lease(&self) -> Result<(), String>;
-    /// Stop what runs and this node with it, as at a lease's end; the guard starts a new node.
+    /// Self-fences: stops all resources and this node, as at lease expiry. The guard then starts a new node.
     fn stand_down(&self, why: &str);
-    /// Reset the machine at once, without stopping anything first. Where that is not permitted,
-    /// everything is stopped as for `stand_down`.
+    /// Resets the machine at once, without stopping anything. Falls back to `stand_down` if that is not
+    /// permitted.
     fn reset(&self, why: &str);
-    /// This server is to stop, and this is to follow; or it is not (any more). Should its node end before
-    /// it has left, the guard stops the rest and does that.
+    /// Announces a planned stop and its follow-up action, or cancels it with `None`. If the node dies before
+    /// it has left, the guard completes the stop and runs the action.
     fn leaves(&self, _after: Option<AfterStop>) {}
-    /// After a clean stop: the guard ends, or has the machine rebooted or powered off.
+    /// After a clean stop: the guard exits, or reboots or powers off the machine.
     fn leave(&self, after: AfterStop);
 }
 
-/// Everything that a start or stop of a resource is told.
+/// The parameters of a resource operation.
 #[derive(Clone, Debug)]
 pub struct ResourceOrder {
-    /// The group.
     pub group: GroupName,
-    /// The resource.
     pub resource: ResourceName,
-    /// Under which ownership.
+    /// The group's ownership epoch.
     pub epoch: Epoch,
-    /// What it is, as it is on this server.
+    /// The resource's configuration, resolved for this server.
     pub kind: ResourceKind,
     /// The `CLP_*` variables.
     pub environment: BTreeMap<String, String>,
-    /// What the guard is to do with it when the lease ends: written down at its start.
+    /// The guard's action at lease expiry, recorded when the resource starts.
     pub at_lease_end: AtLeaseEnd,
-    /// It fails over while a server is lost, whose kernel may still have what it had: an address that is
-    /// answered for may be that one's (R36). Without a lost server it is a stranger's.
+    /// This is a failover from a lost server, whose kernel may still answer for the address (R36). Otherwise
+    /// an address in use belongs to a foreign host.
     pub after_loss: bool,
 }
 
-/// Why an agent did not do it.
+/// Why a resource operation failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AgentError {
-    /// It ran longer than its time-out; what was running is named.
     #[error("{what} ran longer than {limit:?}")]
     Timeout {
-        /// What was running.
+        /// The step that timed out.
         what: String,
-        /// The limit.
         limit: Duration,
     },
-    /// It failed; the last of its output is in the text.
+    /// The text includes the end of the output.
     #[error("{0}")]
     Failed(String),
-    /// It failed, and would fail again on this server however often it is tried.
+    /// Retrying on this server cannot succeed.
     #[error("{0}")]
     Unfit(String),
-    /// It failed, and would fail on every server as it is configured.
+    /// No server can succeed with this configuration.
     #[error("{0}")]
     Misconfigured(String),
 }
 
-/// What came of having something that is up go on as it is configured now.
+/// The result of applying a new configuration to a running resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reload {
-    /// It does.
+    /// Applied.
     Taken,
-    /// It did already.
+    /// Already in effect.
     Known,
-    /// It runs on as it was started.
+    /// Not applied; the resource keeps its old configuration.
     NotTaken,
-    /// It runs on as it was started, and should be started anew.
+    /// Not applied; the resource should be restarted.
     ByAStart,
 }
 
 /// Whether a resource runs here.
 #[derive(Debug)]
 pub enum Probe {
-    /// It runs. When the agent can notice its end, the receiver resolves then, with what there is
-    /// to say about it.
+    /// If the agent can detect an exit, the receiver then resolves with a description.
     Running(Option<oneshot::Receiver<String>>),
-    /// Nothing of it runs.
     Stopped,
 }
 
 /// Starts, stops and probes resources (native, or child processes in the resource's cgroup).
 #[async_trait]
 pub trait ResourceAgent: Send + Sync + 'static {
-    /// Starts it; resolves when it is up. What is up already is adopted and left as it is. The
-    /// receiver, where there is one, resolves when it ends by itself; whether anybody wants to know
-    /// is the caller's matter.
+    /// Starts the resource and resolves when it is up. A running resource is adopted unchanged. The receiver,
+    /// if any, resolves when the resource exits on its own; the caller may drop it.
     async fn start(&self, order: &ResourceOrder) -> Result<Option<oneshot::Receiver<String>>, AgentError>;
-    /// Stops it; resolves when nothing of it runs.
+    /// Stops the resource and resolves when nothing of it runs.
     async fn stop(&self, order: &ResourceOrder) -> Result<(), AgentError>;
-    /// Has what is up go on as it is configured now, where it can do that while it runs.
+    /// Applies the new configuration to the running resource, if that is possible without a restart.
     async fn reload(&self, _order: &ResourceOrder) -> Result<Reload, AgentError> {
         Ok(Reload::NotTaken)
     }
-    /// Where it has failed and its instances have roles, has its agent hear of the recovery that its environment tells of.
-    /// Says whether it runs then, and did not before.
+    /// Notifies the agent of a failed promotable instance of the recovery described in the environment.
+    /// Returns whether that brought the instance back.
     async fn recover(&self, _order: &ResourceOrder) -> Result<bool, AgentError> {
         Ok(false)
     }
-    /// What it needs of the outside (a cable, an interface) and is missing on this server, as that
-    /// changes; to be asked for before its start or probe. A start waits for what is missing, and what is
-    /// up stays up. `None` for what needs nothing of that kind.
+    /// Watches for a missing external prerequisite, such as a link or an interface. Call it before a start or
+    /// probe. A start waits for the prerequisite, and a running resource stays up. `None` if the resource has
+    /// no such prerequisite.
     fn missing(&self, _order: &ResourceOrder) -> Option<watch::Receiver<Option<String>>> {
         None
     }
-    /// What there is to say of its last start or stop that is no failure, for people; each is told once.
+    /// Drains the warnings of the last start or stop.
     fn remarks(&self, _group: &GroupName, _resource: &ResourceName) -> Vec<String> {
         Vec::new()
     }
-    /// Whether it runs here, and adopts it if so: never starts or stops anything.
+    /// Checks whether the resource runs here, and adopts it if so. Never starts or stops anything.
     async fn probe(&self, order: &ResourceOrder) -> Result<Probe, AgentError>;
-    /// Resources (group, resource) of which something runs here, wanted or not.
+    /// All resources with anything running here, whether or not they should run.
     async fn running(&self) -> Result<BTreeSet<(GroupName, ResourceName)>, AgentError>;
-    /// Stops something that no configuration speaks of any more.
+    /// Stops a resource that is no longer configured.
     async fn clean(&self, group: &GroupName, resource: &ResourceName) -> Result<(), AgentError>;
     /// The resources that could not be stopped after a lease expired, or are still being stopped (R42). Their
     /// groups must not be probed, started or released here. No group is added while this node runs.
     fn leftovers(&self) -> Leftovers {
         Leftovers::new()
     }
-    /// What the end of a lease may have left here, frozen or running on, with the ownership it is of.
+    /// The resources that lease expiry may have left frozen or running, with their epochs.
     async fn left_at_lease_end(&self) -> Result<Vec<(GroupName, ResourceName, Epoch)>, AgentError> {
         Ok(Vec::new())
     }
-    /// Ends what the end of a lease has left of this ownership; what is of another one stays.
+    /// Stops a resource left at lease expiry, if it belongs to this epoch.
     async fn end_left(
         &self,
         _group: &GroupName,
@@ -282,31 +264,30 @@ pub trait ResourceAgent: Send + Sync + 'static {
     }
 }
 
-/// Where the tie-break record of two servers is kept.
+/// The store of a two-node cluster's tie-break record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RegisterPlace {
-    /// At a witness.
     Witness(PeerAddress),
-    /// In the voting files, by a majority of them.
+    /// The voting files, of which a majority counts.
     Files(Vec<PathBuf>),
 }
 
-/// What became of a compare-and-swap.
+/// The result of a compare-and-swap.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Swap {
-    /// The record is the new one now, durably.
+    /// The new record is durable.
     Done,
-    /// It was another one than expected, and is left as it is.
+    /// The record was not the expected one, and is unchanged.
     Other(Option<Record>),
 }
 
-/// Why nothing is known of the record. After a swap that means: read it back (R16).
+/// Why the record's value is unknown. After a swap, it must be read back (R16).
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RegisterError {
     /// The witness, or a majority of the voting files, cannot be reached in time.
     #[error("the tie-break record cannot be reached: {0}")]
     Unreachable(String),
-    /// It answers, but refuses: another cluster's, damaged, not permitted.
+    /// The store refuses: it belongs to another cluster, is damaged, or denies access.
     #[error("the tie-break record cannot be used: {0}")]
     Unusable(String),
 }
@@ -314,10 +295,9 @@ pub enum RegisterError {
 /// The tie-break record: a durable register with compare-and-swap (R14).
 #[async_trait]
 pub trait TieBreakRegister: Send + Sync + 'static {
-    /// Reads it; `None` when there is none. What was read is also what every later reader will
-    /// find, until it is swapped.
+    /// Reads the record; `None` if there is none. Every later read returns the same until a swap.
     async fn read(&self, place: &RegisterPlace) -> Result<Option<Record>, RegisterError>;
-    /// Puts `to` in the place of `from`.
+    /// Replaces `from` with `to`.
     async fn swap(
         &self,
         place: &RegisterPlace,
@@ -326,93 +306,83 @@ pub trait TieBreakRegister: Send + Sync + 'static {
     ) -> Result<Swap, RegisterError>;
 }
 
-/// What a server writes of itself into each voting file. Each server writes its own block only
-/// (R18).
+/// A server's block in each voting file. Each server writes only its own (R18).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DiskBeat {
-    /// Who.
     pub server: ServerName,
-    /// Its number in the configuration: which block is its own.
+    /// The server's number in the configuration, which selects its block.
     pub number: u32,
-    /// Its incarnation.
     pub incarnation: Incarnation,
-    /// Counts its beats.
     pub seq: u64,
     /// It has stopped everything and holds no lease (R21).
     pub stopped: bool,
-    /// Incarnations of other servers that it, as leader, has judged lost: they stand down when they
-    /// read this (the kill block).
+    /// The incarnations that this server, as leader, has declared lost. They self-fence when they read this
+    /// (the kill block).
     pub evicts: BTreeMap<ServerName, Incarnation>,
 }
 
 /// Why a voting file was not read or written.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum VotingFileError {
-    /// It does not answer, or with an error.
+    /// An I/O error or a timeout.
     #[error("{0}")]
     Failed(String),
-    /// It belongs to another cluster, or is none.
+    /// It belongs to another cluster, or is not a voting file.
     #[error("{0}")]
     Foreign(String),
 }
 
-/// Voting files on shared storage: past the cache, one operation at a time a file (R18).
+/// Voting files on shared storage: direct I/O, one operation per file at a time (R18).
 #[async_trait]
 pub trait VotingFiles: Send + Sync + 'static {
-    /// Writes the own block and reads all the others. Torn and unwritten ones are left out.
+    /// Writes this server's block and reads all others, omitting torn and unwritten ones.
     async fn exchange(
         &self,
         file: &std::path::Path,
         own: &DiskBeat,
     ) -> Result<Vec<DiskBeat>, VotingFileError>;
 
-    /// It is configured no more.
+    /// Releases a file that is no longer configured.
     fn forget(&self, _file: &std::path::Path) {}
 }
 
-/// What a fencing device should do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FenceAction {
-    /// Off, and read back that it is.
+    /// Powers off, and verifies it.
     Off,
-    /// Let it in again: on, or registered.
+    /// Unfences: powers on, or registers.
     On,
-    /// It is registered: see to it that it is over every path, also over one that has returned.
+    /// Ensures that an existing registration covers every path, including restored ones.
     Keep,
-    /// Whether the device answers.
+    /// Checks that the device responds.
     Monitor,
 }
 
-/// One order to one device.
+/// One action on one device.
 #[derive(Clone, Debug)]
 pub struct FenceOrder {
-    /// Which.
     pub device: FenceName,
-    /// As configured.
     pub config: FenceConfig,
-    /// What.
     pub action: FenceAction,
-    /// For which server.
     pub target: ServerName,
 }
 
 /// Runs fencing devices.
 #[async_trait]
 pub trait Fencer: Send + Sync + 'static {
-    /// Does it; resolves when the device has confirmed it, with why not otherwise. Tried once, for
-    /// at most the configured time-out.
+    /// Resolves when the device has confirmed the action. One attempt, limited by the configured timeout.
     async fn act(&self, order: &FenceOrder) -> Result<(), String>;
 }
 
-/// Keeps this server's copies of the profile.
+/// Stores this server's copies of the profile.
 #[async_trait]
 pub trait ProfileKeeper: Send + Sync + 'static {
-    /// The profile that was adopted before the node started: it may be newer than the registry as
-    /// applied here, and then holds instead.
+    /// The profile adopted before the node started. It takes precedence while it is newer than the local
+    /// registry.
     fn adopted(&self) -> Option<Arc<Profile>>;
-    /// Signs a profile and keeps it, durably.
+    /// Signs a profile and stores it durably.
     async fn keep(&self, profile: Profile) -> Result<(), String>;
-    /// The newest that was kept, with its signature, for others to adopt.
+    /// The newest stored profile with its signature, for others to adopt.
     fn kept(&self) -> Option<String>;
 }
 
@@ -437,26 +407,16 @@ impl ProfileKeeper for NoProfile {
 /// All ports of one node.
 #[derive(Clone)]
 pub struct Ports {
-    /// Clocks.
     pub clock: Arc<dyn Clock>,
-    /// Calls to peers.
     pub peers: Arc<dyn PeerTransport>,
-    /// Heartbeat datagrams.
     pub links: Arc<dyn LinkSocket>,
-    /// The guard.
     pub guard: Arc<dyn Guard>,
-    /// Resources.
     pub agent: Arc<dyn ResourceAgent>,
-    /// Monitors' and checks' looks.
+    /// Runs the probes of monitors and checks.
     pub prober: Arc<dyn Prober>,
-    /// The tie-break record.
     pub tie_break: Arc<dyn TieBreakRegister>,
-    /// Voting files.
     pub voting_files: Arc<dyn VotingFiles>,
-    /// Fencing devices.
     pub fencer: Arc<dyn Fencer>,
-    /// Copies of the profile.
     pub profile: Arc<dyn ProfileKeeper>,
-    /// Mirrored volumes.
     pub volumes: Arc<dyn Volumes>,
 }

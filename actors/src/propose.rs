@@ -1,4 +1,4 @@
-//! One way into the registry: to the leader, wherever it is.
+//! The entry point for registry writes and linearizable reads: finds the leader and forwards to it.
 
 use std::{
     sync::{
@@ -23,14 +23,14 @@ use crate::{
     said::{Accepted, RegistryError},
 };
 
-/// Between two tries while there is no leader, right after an election for example.
+/// Retry interval while there is no leader, as during an election.
 const AGAIN: Duration = Duration::from_millis(10);
 
 /// Proposes a command and waits until it is applied on the leader.
 ///
 /// # Errors
-/// Refused, no quorum, or unclear: then it may still be applied later, and the caller reads before
-/// it repeats (R13).
+/// When it is refused, there is no quorum, or the outcome is unknown. In the last case it may still be
+/// applied, so the caller must read before retrying (R13).
 pub async fn propose(
     context: &Arc<Context>,
     author: Author,
@@ -39,7 +39,7 @@ pub async fn propose(
     read: Vec<(Key, Revision)>,
 ) -> Result<Accepted, RegistryError> {
     let _turn = context.turns.take(&command).await;
-    // What a leader decides it decides in its term: the next leader must not be handed it (R3, R4).
+    // A leader's decision is bound to its term and must not be forwarded to the next leader (R3, R4).
     let term = match &author {
         Author::Leader(_) if !planted::is(Planted::OldDecisions) => Some(leading_term(context)?),
         _ => None,
@@ -48,7 +48,7 @@ pub async fn propose(
         Command::Initialise { .. } => None,
         _ => Some(lineage(context).await?),
     };
-    // Here too, so that a leader with an older program is not sent what it cannot read.
+    // Check the feature level here too, so that an older leader is not sent a command that it cannot read.
     let (needs, state) = (level::needs(&command, reason.as_ref()), context.state());
     if needs > state.level() {
         return Err(RegistryError::Refused(state.not_yet(needs)));
@@ -62,7 +62,7 @@ pub async fn propose(
             raft.propose_in_term(term, proposal, LIMIT).await
         }
         None => {
-            // One leader does it once by the first name, all of them together by the second.
+            // The request's id deduplicates on one leader, the proposal's id across leaders.
             let id = rand::random();
             let proposal = Proposal { id: Some(ProposalId(id)), ..proposal };
             let request = ToLeader::Propose { id, proposal: Box::new(proposal) };
@@ -80,15 +80,14 @@ pub async fn propose(
     }
 }
 
-/// The term in which this server decides now.
+/// The term in which this server currently leads.
 fn leading_term(context: &Context) -> Result<Term, RegistryError> {
     let leading = context.leading.borrow();
     let term = leading.as_ref().map(|leading| leading.term);
-    term.ok_or_else(|| RegistryError::NoQuorum("this server does not lead (any more)".into()))
+    term.ok_or_else(|| RegistryError::NoQuorum("this server is not the leader".into()))
 }
 
-/// The registry's lineage, which every command names (R24). A node that has just started waits until
-/// it has read it.
+/// The cluster ID, which every command carries (R24). A newly started node waits until it has read it.
 async fn lineage(context: &Context) -> Result<Lineage, RegistryError> {
     let mut registry = context.registry.subscribe();
     let known = registry.wait_for(|state| state.lineage.is_some());
@@ -97,10 +96,10 @@ async fn lineage(context: &Context) -> Result<Lineage, RegistryError> {
     lineage.ok_or_else(|| RegistryError::NoQuorum("the registry has not been read here yet".into()))
 }
 
-/// The registry as of now (ReadIndex, R11).
+/// A linearizable read of the registry (ReadIndex, R11).
 ///
 /// # Errors
-/// When no quorum answers in time: never unclear, because a question changes nothing.
+/// When no quorum answers in time. The outcome is never unknown, because a read changes nothing.
 pub async fn read(context: &Arc<Context>) -> Result<Arc<State>, RegistryError> {
     let index = match ask_leader(context, ToLeader::ReadIndex).await {
         Ok(FromLeader::Index(index)) => index,
@@ -112,7 +111,7 @@ pub async fn read(context: &Arc<Context>) -> Result<Arc<State>, RegistryError> {
     let reached = tokio::time::timeout(LIMIT, applied.wait_for(|applied| *applied >= index)).await;
     match reached {
         Ok(Ok(_)) => Ok(context.state()),
-        _ => Err(not_read("this server does not catch up with the leader")),
+        _ => Err(not_read("this server is lagging behind the leader")),
     }
 }
 
@@ -120,7 +119,7 @@ fn not_read(why: &str) -> RegistryError {
     RegistryError::NoQuorum(format!("this cannot be read now ({why})"))
 }
 
-/// What became of a question: where a command may have been carried out, this has changed nothing.
+/// Maps an error for a read, which cannot have an unknown outcome.
 fn a_question(error: RegistryError) -> RegistryError {
     match error {
         RegistryError::NoQuorum(why) | RegistryError::Unclear(why) => not_read(&why),
@@ -129,9 +128,9 @@ fn a_question(error: RegistryError) -> RegistryError {
 }
 
 async fn ask_leader(context: &Arc<Context>, request: ToLeader) -> Result<FromLeader, RegistryError> {
-    // Somebody has been asked and has not answered: it may be done yet.
+    // A request is outstanding, and may still take effect.
     let asked = AtomicBool::new(false);
-    // As one that was given up for the next leader.
+    // So may a request that was abandoned for the next leader.
     let given_up = AtomicBool::new(false);
     let asking = async {
         let mut hint: Option<RaftId> = None;
@@ -148,7 +147,7 @@ async fn ask_leader(context: &Arc<Context>, request: ToLeader) -> Result<FromLea
             tokio::time::sleep(AGAIN).await;
         }
     };
-    // Much is only waited for where somebody has it.
+    // A large request's longer timeout applies only once a leader has received it.
     let nobody_asked = async {
         tokio::time::sleep(LIMIT).await;
         if asked.load(Ordering::Relaxed) {
@@ -165,8 +164,9 @@ async fn ask_leader(context: &Arc<Context>, request: ToLeader) -> Result<FromLea
     }
 }
 
-/// Asks whoever seems to lead; `None` when another try is due: it was certainly not done, or who was asked
-/// leads no more and does not answer. The next leader is asked the same then, and does what has a name once.
+/// Sends the request to the presumed leader. `None` means retry: it definitely failed, or that server was
+/// deposed and does not answer. Retrying at the next leader is safe, because proposals are deduplicated by
+/// id.
 async fn ask_once(
     context: &Arc<Context>,
     request: &ToLeader,
@@ -203,7 +203,7 @@ async fn ask_once(
             match answered {
                 Ok(body) => serde_json::from_slice(&body)
                     .map_err(|error| RegistryError::Unclear(format!("the leader's answer: {error}")))?,
-                // It never left this server.
+                // The request was never sent.
                 Err(PeerError::Unreachable(_)) => return Ok(None),
                 Err(error) => return Err(RegistryError::Unclear(error.to_string())),
             }
@@ -219,8 +219,8 @@ async fn ask_once(
     Ok(Some(answer))
 }
 
-/// Resolves when this server knows of another leader, and the one that was asked had a while to answer all
-/// the same: it may have handed leadership over with the answer on its way.
+/// Resolves a grace period after another leader becomes known: the old one may have transferred leadership
+/// with its reply still in flight.
 async fn another_leads(context: &Context, asked: &ServerName) {
     let mut status = context.raft_status.subscribe();
     let other = status.wait_for(|status| status.leader.as_ref().is_some_and(|leader| leader != asked));

@@ -1,4 +1,4 @@
-//! What is said of a node and its registry: to the rest of the node, and between the actors.
+//! Status, event and error types that the actors share with the rest of the node.
 
 use serde::{Deserialize, Serialize};
 use tasuki_core::{
@@ -7,7 +7,7 @@ use tasuki_core::{
     time::{Timestamp, WallTime},
 };
 
-/// Why the registry did not do it.
+/// Why a registry request failed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum RegistryError {
     /// The command was refused; nothing changed.
@@ -16,90 +16,82 @@ pub enum RegistryError {
     /// There is no leader that a quorum follows, or it cannot be reached.
     #[error("no quorum: {0}")]
     NoQuorum(String),
-    /// The answer is not known: the command may or may not be applied later. Read before you
-    /// repeat it (R13).
-    #[error("the outcome is unclear: {0}")]
+    /// The command may or may not be applied later. Read before retrying (R13).
+    #[error("the outcome is unknown: {0}")]
     Unclear(String),
 }
 
-/// A command that was accepted.
+/// An accepted command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Accepted {
-    /// The revision it made.
     pub revision: Revision,
-    /// The Raft id that a join gave out.
+    /// The Raft id assigned by a join.
     pub raft_id: Option<RaftId>,
 }
 
 /// Raft, as this server sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RaftStatus {
-    /// Whom this server follows. An isolated leader still names itself here: evidence, not truth.
+    /// The presumed leader. An isolated leader still names itself here.
     pub leader: Option<ServerName>,
-    /// The current term.
     pub term: Term,
-    /// Who has a vote.
     pub voters: Vec<ServerName>,
-    /// Who only listens.
     pub learners: Vec<ServerName>,
-    /// Last entry in this server's log.
+    /// Index of the last entry in this server's log.
     pub last_log: u64,
-    /// Last entry it has applied.
+    /// Index of the last applied entry.
     pub applied: u64,
 }
 
-/// What the place of the tie-break record last answered, as this server sees it.
+/// The last result of reading the tie-break record from this server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TieBreakSeen {
-    /// Where the record is: a witness, or voting files.
+    /// The record's store: a witness, or voting files.
     pub place: String,
-    /// What it says; `None` when there is none, or no answer.
+    /// `None` if there is no record or no answer.
     pub record: Option<String>,
-    /// Why it would not help now.
+    /// Why the tie-break is unavailable.
     pub problem: Option<String>,
 }
 
-/// This node, as it sees itself.
+/// A node's own status.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeStatus {
-    /// Which server.
     pub server: ServerName,
-    /// Its registry's lineage.
+    /// The cluster ID.
     pub lineage: Option<Lineage>,
-    /// Its incarnation; zero before the registry knows it.
+    /// Zero until the node has registered.
     pub incarnation: Incarnation,
-    /// When its lease ends (boot clock).
+    /// Lease expiry (boot clock).
     pub lease_end: Option<Timestamp>,
     /// Now (boot clock).
     pub now: Timestamp,
-    /// Raft.
     pub raft: RaftStatus,
-    /// The tie-break record, where there is a place for it.
+    /// `None` unless the tie-break uses a record.
     #[serde(default)]
     pub tie_break: Option<TieBreakSeen>,
 }
 
-/// Something that happened, for people and subscribers.
+/// An event, for logs and subscribers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Event {
-    /// When, by this server's clock.
+    /// By this server's wall clock.
     pub at: WallTime,
-    /// When, by this server's boot clock: for measuring spans.
+    /// By this server's boot clock, for measuring intervals.
     pub boot: Timestamp,
-    /// Which server says so.
+    /// The reporting server.
     pub server: ServerName,
-    /// What about: a server, group, resource or path, as `kind/name`.
+    /// A server, group, resource or path, as `kind/name`.
     pub object: String,
-    /// A word for what happened, stable: `lease-granted`, `group-online`, …
+    /// A stable identifier: `lease-granted`, `group-online`, …
     pub kind: String,
-    /// The sentence.
     pub text: String,
     /// The registry revision, when it is a change of the registry.
     pub revision: Option<Revision>,
 }
 
 impl Event {
-    /// A change of the registry, as this server tells it.
+    /// The event for a registry change.
     #[must_use]
     pub fn of(change: &Change, server: &ServerName, boot: Timestamp) -> Self {
         let text = match &change.reason {

@@ -1,21 +1,20 @@
-//! Which threads the actors run on.
+//! The runtimes on which actors run.
 //!
-//! Beats, leases and Raft must not wait for whatever else a node has to do: each kind of work has a
-//! runtime of its own, and a part of the tree is moved to another one by its supervisor's table
-//! ([`Child::on`](crate::supervise::Child::on)). What it starts stays there.
+//! Heartbeats, leases and Raft must not wait for other work, so each kind of work has its own runtime. A
+//! supervisor spec assigns a subtree to one with [`Child::on`](crate::supervise::Child::on).
 
 use tokio::runtime::Handle;
 
-/// The runtimes beside the one on which the node is started, which carries Raft and the calls between
-/// servers. Where none is given, everything runs on that one: in simulations, and in a witness.
+/// The runtimes besides the main one, which runs Raft and the peer RPCs. `None` means the main one, as in
+/// simulations and on a witness.
 #[derive(Clone, Debug, Default)]
 pub struct Threads {
-    /// Beats and leases: nothing here computes for long, or waits.
+    /// Heartbeats and leases; nothing here may block or compute for long.
     pub sync: Option<Handle>,
-    /// What looks whether the others move, and nothing else.
+    /// Only the hang detector.
     pub sync_monitor: Option<Handle>,
-    /// What may take its time: groups, resources, volumes, the leader's decisions.
+    /// Slow work: groups, resources, volumes and placement.
     pub work: Option<Handle>,
-    /// Monitors, on the one thread that has helpers look: so a look wakes no other.
+    /// Monitors, on the thread that drives the probe helpers, so that a probe wakes no other thread.
     pub looks: Option<Handle>,
 }

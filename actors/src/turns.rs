@@ -1,15 +1,14 @@
-//! What comes by the hundred when hundreds of groups start takes turns, here on each server. Raft does
-//! one thing after the other: a round that renews leases waits for all that was proposed before it.
+//! Limits bulk proposals in flight per server, so that a mass start does not queue ahead of lease renewal.
+//! Raft works in order: a renewal round waits for every earlier proposal.
 
 use tasuki_core::registry::Command;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-/// Enough for one sync of the disk to carry several, and few enough not to be noticed in a lease.
+/// Group proposals in flight: enough to batch several per disk sync, and too few to delay a lease.
 const AT_A_TIME: usize = 8;
-/// Of what programs want: groups do not wait for them.
+/// Lock and crew proposals have their own limit, so that groups do not wait for them.
 const OF_PROGRAMS: usize = 4;
 
-/// The places of what is being proposed.
 pub struct Turns {
     groups: Semaphore,
     programs: Semaphore,
@@ -22,7 +21,7 @@ impl Default for Turns {
 }
 
 impl Turns {
-    /// Waits for this command's turn, if it may wait; held until there is an answer.
+    /// Waits for a permit if the command is limited. Hold it until the answer arrives.
     pub async fn take(&self, command: &Command) -> Option<SemaphorePermit<'_>> {
         let turns = match command {
             Command::Assign { .. }

@@ -1,10 +1,9 @@
-//! The second pair of eyes: whether the synchronisation service, and the parts that act on the
-//! registry, still move (R8, O9).
+//! Detects a hung sync service or hung group actors (R8).
 //!
-//! Started by the root; owns the time of the last answers. A synchronisation service that does not
-//! move for a whole lease hangs: the guard is told, as the synchronisation agent tells it, whose gap
-//! this monitor covers while that one is started again. Group actors that do not answer for a lease
-//! cost this server its lease: a half-hung node must not keep it. The guard watches this monitor too.
+//! Started by the root supervisor; tracks when each last made progress. If the sync service stalls for a
+//! whole lease, this actor notifies the guard. The sync agent does the same, and this actor covers for it
+//! while it restarts. If the group actors do not respond for a lease, the lease is no longer renewed: a
+//! half-hung node must not keep it. The guard watches this monitor in turn.
 
 use std::{
     sync::{
@@ -22,25 +21,22 @@ use tasuki_core::{
 
 use crate::{context::Context, follow::Follow, ohas::crs::groups::GroupsMsg, supervise::Slot};
 
-/// What the monitor is told.
 #[derive(Debug)]
 pub enum MonitorMsg {
-    /// Time to ask.
     Beat,
-    /// The groups' supervisor answers again.
+    /// The groups' reconciler responds again.
     Moving,
 }
 
-/// The actor.
 pub struct SyncMonitorActor;
 
-/// Its state.
 pub struct State {
     context: Arc<Context>,
     groups: Slot<GroupsMsg>,
-    /// When the groups' supervisor has answered last, in nanoseconds: that is worth waking nobody.
+    /// When the groups' reconciler last responded, in nanoseconds. An atomic, so that a response causes no
+    /// wake-up.
     answered: Arc<AtomicU64>,
-    /// A lease, by the times that are configured.
+    /// The configured lease duration.
     lease: Duration,
     patience: Patience,
     beats: Follow,
@@ -82,7 +78,7 @@ impl Actor for SyncMonitorActor {
                         let _ = me.cast(MonitorMsg::Moving); // it may be restarting
                     }
                 };
-                // At every other look, while they answer at once: it wakes several threads.
+                // A ping wakes several threads, so send one only every other tick while responses are prompt.
                 if state.silence(now) > state.lease / LOOKS_A_LEASE * 3 / 2 {
                     state.groups.cast(GroupsMsg::Ping(Box::new(answer)));
                 }
@@ -98,7 +94,7 @@ fn beats(context: &Context, lease: Duration, me: ActorRef<MonitorMsg>) -> Follow
 }
 
 impl State {
-    /// Follows a change of the configured times.
+    /// Applies a change of the configured timing.
     fn keep_time(&mut self, me: &ActorRef<MonitorMsg>, now: Timestamp) {
         let lease = self.context.timing().lease;
         if lease != self.lease {
@@ -111,9 +107,9 @@ impl State {
     fn watch_sync(&self, now: Timestamp) {
         let moved = self.context.sync_moved.load(Ordering::Relaxed);
         let Some(silent) = hang(moved, now, self.patience.at(now)) else { return };
-        let why = format!("did not move for {} ms", silent.as_millis());
+        let why = format!("made no progress for {} ms", silent.as_millis());
         self.context.ports.guard.hangs(Watched::Sync, &why);
-        // Once: whoever is told acts.
+        // Report only once: the guard acts on it.
         self.context.sync_moved.store(now.0, Ordering::Relaxed);
         let object = format!("server/{}", self.context.me());
         self.context.tell("not-moving", object, format!("{} {why}", Watched::Sync));
@@ -130,14 +126,13 @@ impl State {
             self.context.tell(
                 "not-moving",
                 object,
-                "the group actors do not answer: the lease is not renewed",
+                "the resource manager is unresponsive: this server stops renewing its lease and will self-fence",
             );
         }
     }
 }
 
-/// For how long the synchronisation service has not moved, if that is too long. Zero: it has not
-/// begun.
+/// How long the sync service has stalled, if too long. `moved` is zero before it has started.
 fn hang(moved: u64, now: Timestamp, lease: Duration) -> Option<Duration> {
     let silent = now.since(Timestamp(moved));
     (moved > 0 && silent >= lease).then_some(silent)
@@ -148,7 +143,7 @@ mod tests {
     use super::*;
     use crate::mock::{self, Machine};
 
-    /// Stands for the groups' keeper, and answers.
+    /// A stub of the groups' reconciler that answers pings.
     struct Groups;
 
     impl Actor for Groups {

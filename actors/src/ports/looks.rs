@@ -1,16 +1,16 @@
-//! Looks at things on behalf of monitors, checks and the tie-break by echo.
+//! The port that runs probes for monitors, checks and the ping tie-break.
 
 use async_trait::async_trait;
 use tasuki_core::monitor::{LookAnswer, LookError, LookOrder};
 use tokio::sync::watch;
 
-/// Looks at things, and changes nothing.
+/// Runs probes, which change nothing.
 #[async_trait]
 pub trait Prober: Send + Sync + 'static {
-    /// Takes one look. Keeps its time-out itself; dropping the future ends the look.
+    /// Runs one probe and enforces its timeout. Dropping the future cancels it.
     async fn look(&self, order: &LookOrder) -> Result<LookAnswer, LookError>;
-    /// Whether what is looked at is well, as this machine is told without looking: a change is worth a look at
-    /// once. `None` for what nobody tells of.
+    /// The target's health as notified by the operating system, so that a change can trigger a probe at once.
+    /// `None` if there are no such notifications.
     fn told(&self, _order: &LookOrder) -> Option<watch::Receiver<bool>> {
         None
     }

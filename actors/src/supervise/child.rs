@@ -1,4 +1,4 @@
-//! One row of a supervisor's table.
+//! Child specifications.
 
 use std::{future::Future, pin::Pin, sync::Arc};
 
@@ -11,22 +11,21 @@ type StartFuture = Pin<Box<dyn Future<Output = Result<Started, SpawnErr>> + Send
 
 /// A child that has started.
 pub struct Started {
-    /// The actor.
     pub cell: ActorCell,
     /// Its mailbox, when it is a supervisor itself.
     pub supervisor: Option<ActorRef<SupervisorMsg>>,
 }
 
-/// A child: its name in the tree, and how it is started (again).
+/// A child's name and its start function.
 #[derive(Clone)]
 pub struct Child {
-    /// Its name within its supervisor.
+    /// Unique within its supervisor.
     pub name: String,
     pub(super) start: Arc<dyn Fn(ActorCell) -> StartFuture + Send + Sync>,
 }
 
 impl Child {
-    /// A worker. `make` builds the actor and its arguments, at every start anew.
+    /// A worker. `make` builds the actor and its arguments at every start.
     pub fn worker<A, F>(name: impl Into<String>, make: F) -> Self
     where
         A: Actor,
@@ -42,7 +41,7 @@ impl Child {
         Self { name: name.into(), start: Arc::new(start) }
     }
 
-    /// A supervisor with a table of its own.
+    /// A nested supervisor.
     pub fn supervisor<F>(name: impl Into<String>, make: F) -> Self
     where
         F: Fn() -> SupervisorSpec + Send + Sync + 'static,
@@ -57,7 +56,7 @@ impl Child {
         Self { name: name.into(), start: Arc::new(start) }
     }
 
-    /// Runs on this runtime, if there is one, with all that it starts.
+    /// Runs the child and everything that it spawns on `runtime`, if given.
     #[must_use]
     pub fn on(self, runtime: Option<&Handle>) -> Self {
         let Some(runtime) = runtime.cloned() else { return self };

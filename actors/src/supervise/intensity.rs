@@ -1,15 +1,13 @@
-//! Restart or give up: pure.
+//! The restart limit of a supervisor (Erlang's restart intensity).
 
 use std::{collections::VecDeque, time::Duration};
 
 use tasuki_core::time::Timestamp;
 
-/// How many restarts, within what time, are a bug that restarting does not mend.
+/// A supervisor gives up after more than `restarts` restarts in the period `within`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Intensity {
-    /// So many restarts are allowed,
     pub restarts: usize,
-    /// within this time.
     pub within: Duration,
 }
 
@@ -19,12 +17,12 @@ impl Default for Intensity {
     }
 }
 
-/// The restarts of late.
+/// The times of recent restarts.
 #[derive(Clone, Debug, Default)]
 pub struct Window(VecDeque<Timestamp>);
 
 impl Window {
-    /// Counts a restart at `now`; false when that is one too many.
+    /// Counts a restart at `now`; false if it exceeds the limit.
     pub fn allows(&mut self, limit: Intensity, now: Timestamp) -> bool {
         while self.0.front().is_some_and(|at| now.since(*at) > limit.within) {
             self.0.pop_front();

@@ -1,4 +1,4 @@
-//! How a part of the tree has lived so far, for people.
+//! Start statistics of an actor, for status output.
 
 use std::time::Duration;
 
@@ -6,19 +6,17 @@ use tasuki_core::time::{Timestamp, WallTime};
 
 use crate::ports::Clock;
 
-/// Since when, after how long a start, and how often.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Life {
-    /// When it came to be as it is: running, or not.
+    /// When it last started or stopped.
     pub since: WallTime,
-    /// How long its last start took, with all that it starts itself.
+    /// Duration of its last start, including its children's.
     pub took: Duration,
-    /// How often it has started.
     pub starts: u32,
 }
 
 impl Life {
-    /// It runs; its start `began` then.
+    /// Records a completed start that began at `began`.
     pub(super) fn starts(&mut self, began: Timestamp, clock: &dyn Clock) {
         *self = Self {
             since: clock.wall(),
@@ -27,12 +25,10 @@ impl Life {
         };
     }
 
-    /// It has ended.
     pub(super) fn ends(&mut self, clock: &dyn Clock) {
         self.since = clock.wall();
     }
 
-    /// How often it was started again.
     #[must_use]
     pub fn restarts(&self) -> u32 {
         self.starts.saturating_sub(1)

@@ -1,6 +1,6 @@
-//! Supervision: which children an actor has, and what happens when one of them ends.
+//! Erlang-style supervision of actors.
 //!
-//! Restart limits are for bugs; the recovery ladder of the core is for resources. Restarting an
+//! Restart limits deal with bugs; the core's escalation policy deals with resource failures. Restarting an
 //! actor never restarts a service.
 
 mod child;

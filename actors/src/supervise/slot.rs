@@ -1,11 +1,11 @@
-//! Where an actor can be reached, across its restarts.
+//! An actor's address that stays valid across restarts.
 
 use std::sync::{Arc, PoisonError, RwLock};
 
 use ractor::{ActorRef, Message};
 
-/// Holds the present incarnation of an actor. Messages to an actor that is being restarted are
-/// lost, as those in its old mailbox are: whoever needs an answer asks again.
+/// Holds the current instance of an actor. Messages sent during a restart are lost, like those in the old
+/// mailbox, so a caller that needs an answer must retry.
 pub struct Slot<M: Message>(Arc<RwLock<Option<ActorRef<M>>>>);
 
 impl<M: Message> Clone for Slot<M> {
@@ -21,12 +21,11 @@ impl<M: Message> Default for Slot<M> {
 }
 
 impl<M: Message> Slot<M> {
-    /// The actor is (again) here.
     pub fn set(&self, actor: ActorRef<M>) {
         *self.0.write().unwrap_or_else(PoisonError::into_inner) = Some(actor);
     }
 
-    /// Nobody is there: what is sent is lost, as with an actor that hangs. For simulations.
+    /// Drops all further messages, to simulate a hung actor.
     pub fn clear(&self) {
         *self.0.write().unwrap_or_else(PoisonError::into_inner) = None;
     }
@@ -37,7 +36,7 @@ impl<M: Message> Slot<M> {
         self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Sends; false when nobody is there.
+    /// Sends a message; false if the actor is not running.
     pub fn cast(&self, message: M) -> bool {
         self.get().is_some_and(|actor| actor.cast(message).is_ok())
     }

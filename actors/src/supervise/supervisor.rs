@@ -1,4 +1,4 @@
-//! The one supervisor of this tree. (ractor brings events, not strategies.)
+//! The supervisor actor. ractor provides supervision events, but no restart strategies.
 
 use std::{sync::Arc, time::Duration};
 
@@ -7,53 +7,45 @@ use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, RpcReplyPort, Spawn
 use super::{Child, Intensity, Life, Slot, Started, Window};
 use crate::ports::Clock;
 
-/// What happens to the others when one child ends.
+/// Which children are restarted when one ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Strategy {
-    /// Nothing.
+    /// Only that child.
     OneForOne,
-    /// Those after it in the table are restarted.
+    /// That child and all later ones.
     RestForOne,
 }
 
-/// A supervisor's table.
 pub struct SupervisorSpec {
-    /// Its name, for logs.
+    /// For logs.
     pub name: String,
-    /// What one child's end means for the others.
     pub strategy: Strategy,
-    /// How often that may happen.
     pub limit: Intensity,
     /// The children, in order of start.
     pub children: Vec<Child>,
-    /// For the limit.
+    /// For the restart limit.
     pub clock: Arc<dyn Clock>,
-    /// Where the supervisor can be reached, when children come and go.
+    /// Receives the supervisor's address, if children are added and removed dynamically.
     pub slot: Option<Slot<SupervisorMsg>>,
 }
 
-/// What a supervisor is told.
 pub enum SupervisorMsg {
-    /// A new child; one of the same name is left as it is.
+    /// Adds a child, unless one of that name exists.
     Add(Child),
-    /// Ends a child and forgets it.
+    /// Stops and removes a child.
     Remove(String),
-    /// Tries again to start a child that did not start.
+    /// Retries a failed start.
     Retry(String),
-    /// The live tree below.
+    /// Requests the live subtree.
     Tree(RpcReplyPort<TreeNode>),
 }
 
 /// One actor in the live tree.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TreeNode {
-    /// Its name.
     pub name: String,
-    /// Whether it runs.
     pub running: bool,
-    /// How it has lived so far.
     pub life: Life,
-    /// Its children.
     pub children: Vec<TreeNode>,
 }
 
@@ -74,10 +66,8 @@ impl TreeNode {
     }
 }
 
-/// The actor.
 pub struct Supervisor;
 
-/// Its state.
 pub struct State {
     name: String,
     strategy: Strategy,
@@ -88,7 +78,7 @@ pub struct State {
     children: Vec<Row>,
 }
 
-/// A row of the table, and what became of it.
+/// A child's specification and current state.
 struct Row {
     child: Child,
     started: Option<Started>,
@@ -108,7 +98,7 @@ impl Row {
     }
 }
 
-/// A child that did not start is tried again after this time.
+/// Retry delay after a failed start.
 const RETRY: Duration = Duration::from_millis(200);
 
 impl Actor for Supervisor {
@@ -121,7 +111,7 @@ impl Actor for Supervisor {
         me: ActorRef<SupervisorMsg>,
         spec: SupervisorSpec,
     ) -> Result<State, ActorProcessingErr> {
-        // Before the children start: who is added meanwhile waits in the mailbox, and is not lost.
+        // Set before the children start, so that an `Add` sent meanwhile is queued and not lost.
         if let Some(slot) = &spec.slot {
             slot.set(me.clone());
         }
@@ -178,7 +168,7 @@ impl Actor for Supervisor {
                 }
                 let (name, life) = (state.name.clone(), state.life.clone());
                 let node = TreeNode { name, running: true, life, children: nodes };
-                let _ = reply.send(node); // whoever asked may have gone
+                let _ = reply.send(node); // the caller may be gone
             }
         }
         Ok(())
@@ -208,7 +198,7 @@ impl State {
     ) -> Result<(), ActorProcessingErr> {
         let is =
             |started: &Option<Started>| started.as_ref().is_some_and(|s| s.cell.get_id() == who.get_id());
-        // A child that was removed, or that this supervisor ended itself, is in the table no more.
+        // Ignore a child that was removed, or that this supervisor stopped itself.
         let Some(at) = self.children.iter().position(|row| is(&row.started)) else { return Ok(()) };
         self.children[at].started = None;
         self.children[at].life.ends(&*self.clock);

@@ -1,4 +1,4 @@
-//! The supervisor's strategies and limits, with workers that end when they are told to.
+//! Tests of the supervisor's strategies and restart limit, with workers that fail on request.
 
 #![allow(clippy::unwrap_used)]
 

@@ -1,5 +1,5 @@
-//! The signs of life of Raft's leader, as datagrams where those are answered. They are the same calls with the
-//! same answers: only the way is another, without TLS and streams. Entries never go this way.
+//! Sends Raft heartbeats as datagrams while those are acknowledged, and by RPC otherwise. The messages are
+//! the same on both transports. Entries never travel in datagrams.
 
 use std::{
     collections::BTreeMap,
@@ -22,20 +22,20 @@ use crate::{
     ports::{PeerAddress, PeerError, PeerMethod, PeerTransport},
 };
 
-/// Signs that were sent, and how each member takes them.
+/// Heartbeats in flight, and the transport choice for each member.
 #[derive(Default)]
 pub struct Signs {
     known: Mutex<Known>,
 }
 
-/// Members without a vote are told the same again once in so many leases: what a leader costs must not grow with those
-/// who only listen.
+/// An unchanged heartbeat goes to a learner only once in this many leases, so that learners add little load
+/// to the leader.
 const LISTENERS: u32 = 25;
 
 #[derive(Default)]
 struct Known {
     ways: BTreeMap<ServerName, Way>,
-    /// What those without a vote were told last, and when they answered.
+    /// The last heartbeat that each learner acknowledged, and when.
     listeners: BTreeMap<ServerName, (Bytes, Timestamp)>,
     number: u64,
     waiting: BTreeMap<u64, oneshot::Sender<Bytes>>,
@@ -46,20 +46,20 @@ impl Signs {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// An answer has arrived.
+    /// Delivers an acknowledgement.
     pub fn answered(&self, number: u64, answer: Vec<u8>) {
         let waiting = self.known().waiting.remove(&number);
         if let Some(waiting) = waiting {
-            let _ = waiting.send(Bytes::from(answer)); // nobody waits so long
+            let _ = waiting.send(Bytes::from(answer)); // the sender may have timed out
         }
     }
 }
 
-/// Calls peers, or sends them what is short.
+/// The heartbeat transport: datagrams, with RPC as the fallback.
 pub struct ByDatagram(pub Arc<Context>);
 
 impl ByDatagram {
-    /// Sends it, and waits for the answer for a while.
+    /// Sends one datagram and waits up to `patience` for the acknowledgement.
     async fn send(&self, to: &ServerName, body: &Bytes, patience: Duration) -> Option<Bytes> {
         let path = heard_on(&self.0, to)?;
         let (tell, answer) = oneshot::channel();
@@ -76,7 +76,7 @@ impl ByDatagram {
         answer.ok()?.ok()
     }
 
-    /// Whether a member's vote is asked for, or it is told something new, or was told nothing for long.
+    /// A voter always gets a heartbeat; a learner only if its content has changed or the last one is old.
     fn is_due(&self, to: &ServerName, body: &Bytes, lease: Duration, now: Timestamp) -> bool {
         let same = |(told, at): &(Bytes, Timestamp)| told == body && now.since(*at) < lease * LISTENERS;
         self.votes(to) || !self.0.signs.known().listeners.get(to).is_some_and(same)
@@ -91,7 +91,7 @@ impl ByDatagram {
         self.0.raft_status.borrow().voters.contains(member)
     }
 
-    /// It has answered that.
+    /// Records a learner's acknowledgement.
     fn has_answered(&self, to: &ServerName, body: Bytes, now: Timestamp) {
         if !self.votes(to) {
             self.0.signs.known().listeners.insert(to.clone(), (body, now));
@@ -115,7 +115,7 @@ impl PeerTransport for ByDatagram {
     ) -> Result<Bytes, PeerError> {
         let (timing, now) = (self.0.present_timing(), self.0.ports.clock.now());
         if !self.is_due(&to.server, &body, timing.lease, now) {
-            return Err(PeerError::Refused("it has no vote, and was told the same lately".to_owned()));
+            return Err(PeerError::Refused("skipped a repeated heartbeat to a learner".to_owned()));
         }
         let way = self.0.signs.known().ways.get(&to.server).copied().unwrap_or_default();
         if way.takes_datagrams(way::between_calls(timing.lease, self.has_entries_under_way()), now) {
@@ -205,7 +205,7 @@ mod tests {
         let answer = calling.await.expect("it ends").expect("it is answered");
         assert_eq!(answer, Bytes::from_static(b"yes"));
 
-        // Nobody answers: it is a call after a moment, which fails here, and from then on at once.
+        // Without an acknowledgement it falls back to RPC, which fails here, and then uses RPC directly.
         assert!(call(way.clone(), to.clone()).await.is_err());
         assert_eq!(std::mem::take(&mut machine.inner().sent).len(), 1);
         assert!(call(way, to).await.is_err());

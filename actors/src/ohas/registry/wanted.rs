@@ -1,4 +1,4 @@
-//! Which servers should be voters, as the leader sees them now.
+//! Computes the desired voter set from the leader's current view.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,19 +13,19 @@ use tasuki_storage::raft_types::Member;
 use super::raft_node::RaftNode;
 use crate::context::Context;
 
-/// A learner that lacks no more than this many entries may vote: one that lacks more would hold
-/// up every commit until it has caught up.
+/// Maximum lag, in entries, for promoting a learner. One further behind would delay every commit until it
+/// caught up.
 const CAUGHT_UP: u64 = 2;
 
-/// The servers that have a place in Raft.
+/// The servers that have a Raft id.
 pub fn joined(registry: &Registry) -> BTreeMap<RaftId, &ServerName> {
     let servers = registry.servers.iter();
-    // A witness that only keeps the tie-break record is no member of Raft.
+    // A witness that only stores the tie-break record is not a Raft member.
     let servers = servers.filter(|(_, server)| server.config.value.role.may_vote());
     servers.filter_map(|(name, server)| Some((server.presence.as_ref()?.value.raft_id, name))).collect()
 }
 
-/// Who should vote.
+/// The desired voters.
 pub fn wanted(
     context: &Context,
     registry: &Registry,
@@ -36,7 +36,7 @@ pub fn wanted(
     let joined = joined(registry);
     let voters: BTreeSet<RaftId> = members.iter().filter(|(.., votes)| *votes).map(|(id, ..)| *id).collect();
     let server = |id: &RaftId| joined.get(id).and_then(|name| registry.servers.get(*name));
-    // A witness presents itself to nobody: it is as good as its copy of the registry.
+    // A witness never registers as up, so it does not count as down.
     let down = |id: &RaftId| {
         let Some(server) = server(id) else { return true };
         let runs = server.config.value.role.runs_groups();
@@ -46,8 +46,8 @@ pub fn wanted(
         let view = context.view.borrow();
         joined.get(id).and_then(|name| view.peers.get(*name)).is_none_or(|peer| peer.is_silent())
     };
-    // R22: one of two that leaves gives its vote up once nothing runs there, and gets it back when it
-    // has started again.
+    // R22: in a two-node cluster, a leaving server gives up its vote once nothing runs on it, and regains it
+    // after its next start.
     let leaves = |id: &RaftId| {
         let Some(name) = joined.get(id) else { return false };
         let leaving = registry.presence(name).is_some_and(|p| matches!(p.mode, ServerMode::Leaving(_)));
@@ -59,16 +59,16 @@ pub fn wanted(
         let id = one.raft_id;
         let votes = voters.contains(&id);
         let caught_up = votes || raft.lag(id).is_some_and(|lag| lag <= CAUGHT_UP);
-        // A voter keeps its vote through a short absence; a learner that is down or not heard gets
-        // none: it would hold every commit up.
+        // A voter keeps its vote through a short absence. A learner that is down or silent gets none, because
+        // it would delay every commit.
         let gone =
             if votes { down(&id) && absences.long(id, now, patience) } else { down(&id) || silent(&id) };
         Candidate { up: !gone, may_vote: one.may_vote && caught_up && !leaves(&id), ..one }
     };
     let mut candidates: Vec<Candidate> =
         registry.servers.values().filter_map(Candidate::of).map(candidate).collect();
-    // The old store of a server that joined anew keeps its vote until the new one can have it:
-    // with three it would be two for a while otherwise.
+    // A rejoined server's old Raft id keeps its vote until the new one can take it. Otherwise three voters
+    // would temporarily become two.
     let replaced = members.iter().filter(|(id, ..)| voters.contains(id) && !joined.contains_key(id));
     candidates.extend(replaced.filter_map(|(id, member, _)| {
         let server = registry.servers.get(&member.server)?;

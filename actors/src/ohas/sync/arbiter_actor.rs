@@ -1,7 +1,7 @@
-//! Asks the core for its verdict whenever the view changes, and says when it changes.
+//! Re-evaluates the core's quorum verdict whenever the view changes, and reports changes.
 //!
-//! Started by the synchronisation supervisor; owns the last verdict. The guard acts on the lease
-//! by itself: what this actor adds is that people are told, before it happens, why it will.
+//! Started by the sync supervisor; owns the last verdict. The guard enforces lease expiry independently: this
+//! actor warns operators beforehand and gives the reason.
 
 use std::{
     collections::BTreeSet,
@@ -13,14 +13,12 @@ use tasuki_core::membership::verdict::{Input, Verdict, decide, is_deaf, keeps_st
 
 use crate::{context::Context, follow::Follow};
 
-/// Evidence has changed.
+/// The view, the lease or the tie-break has changed.
 #[derive(Debug)]
 pub struct Look;
 
-/// The actor.
 pub struct ArbiterActor;
 
-/// Its state.
 pub struct State {
     context: Arc<Context>,
     last: Option<std::mem::Discriminant<Verdict>>,
@@ -82,7 +80,11 @@ impl Actor for ArbiterActor {
             Verdict::Stay => context.tell("verdict-stay", object, "this side has a quorum"),
             Verdict::Wait { until, because } => {
                 let left = until.since(now).as_millis();
-                context.tell("verdict-wait", object, format!("{because}; what runs here ends in {left} ms"));
+                context.tell(
+                    "verdict-wait",
+                    object,
+                    format!("{because}; this server self-fences in {left} ms"),
+                );
             }
             Verdict::StandDown { because } => {
                 context.tell("verdict-stand-down", object, format!("{because}: nothing may run here"));
@@ -92,17 +94,16 @@ impl Actor for ArbiterActor {
     }
 }
 
-/// Calls pass, and carry the lease; heartbeats do not come in.
+/// Reports that heartbeats are blocked while RPCs still renew the lease, and the end of that.
 fn tell_deaf(context: &Context, deaf: bool) {
     let (me, port) = (context.me(), context.config().settings.heartbeat_port);
     let (kind, text) = if deaf {
         let text = format!(
-            "TSK-1791: heartbeats do not come in at {me}, calls do: UDP port {port} is blocked here, or at all \
-             others; a firewall? The lease is renewed by calls"
+            "TSK-1791: {me} receives RPCs but no heartbeats: check whether a firewall blocks UDP port {port} here or on all other servers. The lease is renewed by RPC"
         );
         ("heartbeats-blocked", text)
     } else {
-        ("heartbeats-back", format!("heartbeats come in at {me} again"))
+        ("heartbeats-back", format!("{me} receives heartbeats again"))
     };
     context.tell(kind, format!("server/{me}"), text);
 }

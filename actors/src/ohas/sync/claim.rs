@@ -1,4 +1,5 @@
-//! One claim of one of two servers: the record or the fence first, then the log (R14, R16, R19).
+//! One attempt to win the tie-break of a two-node cluster: first the record or the fencing, then the forced
+//! reconfiguration (R14, R16, R19).
 
 use std::sync::Arc;
 
@@ -24,33 +25,29 @@ use crate::{
     supervise::Slot,
 };
 
-/// What became of a claim.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
     /// This server is the only voter.
     Alone,
-    /// Not now, and why.
+    /// Not won yet, with the reason.
     Waits(String),
 }
 
-/// One claim.
+/// The inputs of one attempt.
 pub struct Claim {
-    /// The node.
     pub context: Arc<Context>,
-    /// Who knows until when the other may hold a lease.
+    /// The lease actor, which knows until when the other server may hold a lease.
     pub lease: Slot<LeaseMsg>,
-    /// Its Raft.
     pub raft: RaftNode,
-    /// The last voters in its log.
+    /// The last voters in this server's log.
     pub own: OwnLog,
-    /// The other of the two.
     pub other: ServerName,
-    /// They have exchanged entries under exactly these voters since this node started.
+    /// The two have exchanged entries under exactly these voters since this node started.
     pub replicated: bool,
 }
 
 impl Claim {
-    /// Tries to go on alone.
+    /// Tries to continue as the only voter.
     pub async fn attempt(self, kind: &TieBreak) -> Outcome {
         let outcome = match kind {
             TieBreak::None => Err("there is no tie-break".into()),
@@ -69,7 +66,7 @@ impl Claim {
             .ok_or("the witness of the tie-break is not configured")?;
         let mut turn = self.context.tie_break.turn.lock().await;
         *turn += 1;
-        // As of now: it may have changed while this waited for its turn.
+        // Read again: the log may have changed while waiting for the lock.
         let own = self.raft.own_log(self.own.lineage.clone()).ok_or("the log has no voters")?;
         if other_of_two(&own).is_none() {
             return Err("the voters have changed meanwhile".into());
@@ -88,29 +85,29 @@ impl Claim {
                 Ok(Swap::Done) => {}
                 Ok(Swap::Other(found)) => {
                     return Err(match claim(found.as_ref(), &own) {
-                        Ok(_) => "the record was changed at the same moment; asking again".into(),
+                        Ok(_) => "the record was changed concurrently; retrying".into(),
                         Err(refusal) => self.refused(&refusal),
                     });
                 }
                 Err(error) => return Err(error.to_string()),
             }
         }
-        let why = format!("the record at {name} says so ({next})");
+        let why = format!("it holds the record at {name} ({next})");
         self.go_on(next.number, true, too_early, &why).await
     }
 
-    /// R19.
+    /// Wins the tie-break by fencing the other server (R19).
     async fn by_fence(&self) -> Result<(), String> {
         self.may_go_without_record()?;
-        // Nothing more goes to the other one from here on: what it took after its power was cut
-        // would let it break the tie too.
+        // Send nothing more to the other server: entries that it accepted after its fencing would let it
+        // break the tie too.
         self.raft.hold();
         let by = fence_now(&self.context, &self.lease, &self.other).await?;
         let devices = by.iter().map(FenceName::as_str).collect::<Vec<_>>().join(" and ");
         self.unchanged()?;
         let why = format!("{} is off: {devices} confirmed it", self.other);
         self.go_on(self.own.number + 1, false, None, &why).await?;
-        // In the registry afterwards: nobody waits for a lease of a server that is off (R13).
+        // Record the fencing afterwards, so that the takeover need not wait for lease expiry (R13).
         let (context, server) = (self.context.clone(), self.other.clone());
         tokio::spawn(async move { record_fence(&context, server, by).await });
         Ok(())
@@ -125,16 +122,15 @@ impl Claim {
             self.context.ports.prober.look(&echo).await.map_err(|why| why.to_string())?;
         }
         if addresses.is_empty() {
-            return Err("no address to ask is configured".into());
+            return Err("no address to ping is configured".into());
         }
         self.unchanged()?;
-        let text = "all addresses of the tie-break answer. The other server may go on too: this tie-break \
-                    cannot tell";
+        let text = "all tie-break addresses respond. The other server may continue too: this tie-break cannot prevent split brain";
         self.go_on(self.own.number + 1, false, None, text).await
     }
 
-    /// R19: what has no memory breaks a tie only for one that has exchanged entries with the other
-    /// in this life, and while no record lets the other claim.
+    /// R19: a tie-break without a record requires that this node has exchanged entries with the other since
+    /// it started, and that no record lets the other claim.
     fn may_go_without_record(&self) -> Result<(), String> {
         let other = other_of_two(&self.own).ok_or("the voters have changed meanwhile")?;
         may_break_tie(&self.own, other, self.replicated).map_err(|unfit| unfit.to_string())?;
@@ -157,7 +153,7 @@ impl Claim {
 
     fn refused(&self, refusal: &Refusal) -> String {
         if let Refusal::Taken(_) = refusal {
-            self.raft.hold(); // the other one goes on: from here on this one only listens
+            self.raft.hold(); // the other server has won
         }
         format!("TSK-1780: {refusal}")
     }
@@ -171,7 +167,7 @@ impl Claim {
     ) -> Result<(), String> {
         let number = self.raft.go_on_alone(number, has_record, too_early).await?;
         let me = self.context.me();
-        let text = format!("{me} goes on without {} (membership {number}): {why}", self.other);
+        let text = format!("{me} continues without {} (membership {number}): {why}", self.other);
         self.context.tell("tie-break-won", "cluster", text);
         Ok(())
     }
@@ -183,6 +179,6 @@ async fn record_fence(context: &Arc<Context>, server: ServerName, by: Vec<FenceN
     let author = Author::Server(context.me().clone());
     let command = Command::ServerFenced { server: server.clone(), incarnation, by };
     if let Err(error) = propose(context, author, command, None, Vec::new()).await {
-        tracing::warn!(%error, "the fencing of {server} is not in the registry: its lease is waited for");
+        tracing::warn!(%error, "cannot record the fencing of {server}: waiting for its lease to expire");
     }
 }

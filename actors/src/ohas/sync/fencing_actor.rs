@@ -1,8 +1,8 @@
-//! Fences servers, where this one leads, and has this one let in again after it was fenced itself.
+//! Fences servers while this one leads, and unfences this server after it was fenced.
 //!
-//! Started by the synchronisation supervisor; owns the fencings under way, at most one a target. Lost
-//! at a restart: those, with what their devices were doing. The registry still asks for them, so they
-//! are begun again: switching off what is off already changes nothing.
+//! Started by the sync supervisor; owns the fencing operations in progress, at most one per target. A restart
+//! aborts them. The registry still requests them, so they start again, which is safe because powering off is
+//! idempotent.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -35,41 +35,38 @@ use crate::{
     supervise::Slot,
 };
 
-/// What the fencing actor is told.
 #[derive(Debug)]
 pub enum FencingMsg {
     /// The registry or the leadership has changed, or time has passed.
     Look,
-    /// A fencing has ended, or was asked for again.
+    /// A fencing operation has ended, or was requested again.
     Ended(ServerName, Incarnation, Ended),
     /// This server is registered with these devices.
     Registered(Vec<FenceName>),
-    /// Its registration, or its return, has to be tried again.
+    /// Registration or unfencing must be retried.
     NotYet,
-    /// Its registration was looked at.
+    /// The periodic registration check has finished.
     Kept,
 }
 
-/// How a fencing ended.
+/// How a fencing operation ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ended {
-    /// Nobody waits for it any more: confirmed, or not asked for.
+    /// Confirmed, or no longer requested.
     Over,
-    /// No level was left.
+    /// All fencing levels failed.
     Failed,
-    /// It was asked for again.
+    /// Requested again after a failure.
     AskedAgain,
 }
 
-/// The actor.
 pub struct FencingActor;
 
-/// Its state.
 pub struct State {
     context: Arc<Context>,
     lease: Slot<LeaseMsg>,
     under_way: BTreeMap<ServerName, Task>,
-    /// How often in a row the fencing of an incarnation failed.
+    /// Consecutive fencing failures per incarnation.
     failures: BTreeMap<(ServerName, Incarnation), u32>,
     registered: BTreeSet<FenceName>,
     returning: Option<Task>,
@@ -77,7 +74,7 @@ pub struct State {
     _follow: [Follow; 3],
 }
 
-/// A task that ends with its owner, and with it the device's program.
+/// A task that is aborted on drop, together with the device's program.
 struct Task(JoinHandle<()>);
 
 impl Drop for Task {
@@ -86,11 +83,11 @@ impl Drop for Task {
     }
 }
 
-/// A device may take this much longer than its time-out until it is given up: to say so itself.
+/// Grace period beyond a device's timeout, so that it can report the timeout itself.
 const SLACK: Duration = Duration::from_secs(1);
-/// After an entry whose outcome is not known, before it is proposed again.
+/// Delay before a proposal with an unknown outcome is repeated.
 const AGAIN: Duration = Duration::from_millis(10);
-/// Between two tries of a server to be let in again.
+/// Retry interval for unfencing.
 const RETURN_AGAIN: Duration = Duration::from_secs(1);
 
 impl Actor for FencingActor {
@@ -143,7 +140,7 @@ impl Actor for FencingActor {
             FencingMsg::NotYet => state.returning = None,
             FencingMsg::Kept => {
                 state.keeping = None;
-                return Ok(()); // the next beat looks again
+                return Ok(()); // checked again at the next tick
             }
         }
         state.look(&me);
@@ -156,8 +153,8 @@ impl State {
         let registry = self.context.state();
         let leads = self.context.leading.borrow().is_some();
         let duties = duties(&registry, self.context.me(), leads);
-        // Whoever leads no more, or is asked no more, lets go of the device. One that has confirmed
-        // ends by itself.
+        // Abort operations that are no longer requested or no longer this server's to run. A confirmed one
+        // finishes by itself.
         self.under_way.retain(|server, _| {
             let fencing = registry.servers.get(server).and_then(|entry| entry.fencing.as_ref());
             let confirmed = fencing.is_some_and(|f| matches!(f.value.state, FencingState::Confirmed { .. }));
@@ -203,8 +200,9 @@ impl State {
         }
     }
 
-    /// A path to a shared disk that returns is not registered, and what is written over it fails. Who holds a
-    /// lease is not being fenced: a leader withholds it before it asks for that (R4).
+    /// Re-registers with the devices: a restored path to a shared disk is unregistered, and writes over it
+    /// fail. This is safe under a lease, because the leader withholds the lease before it requests fencing
+    /// (R4).
     fn keep_registered(&mut self, me: &ActorRef<FencingMsg>, registry: &Registry) {
         let now = self.context.ports.clock.now();
         let holds_lease = self.context.lease.borrow().is_some_and(|end| end > now);
@@ -220,14 +218,14 @@ impl State {
             for device in devices {
                 let kept = act(&context, &lease, &device, FenceAction::Keep, context.me()).await;
                 if let Err(why) = kept {
-                    tracing::debug!(%device, why, "the registration was not looked at");
+                    tracing::debug!(%device, why, "cannot check the registration");
                 }
             }
             let _ = me.cast(FencingMsg::Kept); // the actor may have ended
         })));
     }
 
-    /// At most one at a time for each target.
+    /// Starts `work` unless an operation for this target is in progress.
     fn begin(
         &mut self,
         me: &ActorRef<FencingMsg>,
@@ -254,7 +252,7 @@ fn target(duty: &Duty) -> Option<&ServerName> {
     }
 }
 
-/// Fences one server: device after device, each try in the registry.
+/// Fences one server, trying its devices in order and recording each attempt in the registry.
 async fn fence(
     context: Arc<Context>,
     lease: Slot<LeaseMsg>,
@@ -277,7 +275,7 @@ async fn fence(
         match attempt.step() {
             FencingStep::Try { device, after } => {
                 tokio::time::sleep(after.max(others_at_it(&context))).await;
-                // R11: what a leader that was deposed has read is no reason to switch anything off.
+                // R11: a deposed leader must not power anything off based on a stale read.
                 if !is_asked_for(&context, &server, incarnation).await {
                     return Ended::Over;
                 }
@@ -286,7 +284,7 @@ async fn fence(
                 let failed = attempt.step() == FencingStep::Exhausted;
                 let note = tried(vec![(device.clone(), error)], failed);
                 if matches!(attempt.step(), FencingStep::Confirmed { .. }) {
-                    last = Some(note); // said after what it confirms, which others wait for
+                    last = Some(note); // recorded after the confirmation, which the takeover waits for
                 } else if !say(&context, note).await {
                     return Ended::Over;
                 } else if failed {
@@ -306,7 +304,7 @@ async fn fence(
                 return Ended::Over;
             }
             FencingStep::Exhausted => {
-                // It has no device that could be tried: a configuration that took them out.
+                // The configuration no longer has a device to try.
                 say(&context, tried(Vec::new(), true)).await;
                 not_fenced(&context, &server);
                 return Ended::Failed;
@@ -315,8 +313,8 @@ async fn fence(
     }
 }
 
-/// For how long the leader before this one may still be at a device: until it has heard of this one, or
-/// has lost its lease. A server that this leader itself found lost has been silent for longer.
+/// How long the previous leader may still be using a device: until it hears of this one or loses its lease. A
+/// server that this leader itself found lost has been silent for longer than that.
 fn others_at_it(context: &Context) -> Duration {
     let since = context.leading.borrow().as_ref().map(|leading| leading.since);
     let now = context.ports.clock.now();
@@ -325,8 +323,7 @@ fn others_at_it(context: &Context) -> Duration {
 
 fn not_fenced(context: &Context, server: &ServerName) {
     let text = format!(
-        "TSK-1736: {server} could not be fenced: nobody takes over from it until a device confirms, or \
-         `tasuki fence confirm {server}` says that it is off"
+        "TSK-1736: {server} could not be fenced: its groups cannot fail over until a device confirms, or you run `tasuki fence confirm {server}` to declare it off"
     );
     tracing::error!("{text}");
     context.tell("fence-failed", format!("server/{server}"), text);
@@ -338,32 +335,32 @@ async fn ask_again(context: Arc<Context>, command: Command, after: Duration) -> 
     Ended::AskedAgain
 }
 
-/// Proposes until the answer is clear; says whether it was accepted.
+/// Proposes until the outcome is known. Returns whether the command was accepted.
 async fn say(context: &Arc<Context>, command: Command) -> bool {
     loop {
         let author = Author::Leader(context.me().clone());
         match propose(context, author, command.clone(), None, Vec::new()).await {
             Ok(_) => return true,
             Err(RegistryError::Refused(refusal)) => {
-                tracing::debug!(%refusal, "an entry about fencing was refused");
+                tracing::debug!(%refusal, "a fencing proposal was refused");
                 return false;
             }
             Err(error) => {
-                tracing::debug!(%error, "an entry about fencing is said again");
+                tracing::debug!(%error, "retrying a fencing proposal");
                 tokio::time::sleep(AGAIN).await;
             }
         }
     }
 }
 
-/// Whether the registry, as a quorum has it now, asks for this fencing.
+/// Checks with a linearizable read that this fencing is still requested.
 async fn is_asked_for(context: &Arc<Context>, server: &ServerName, incarnation: Incarnation) -> bool {
     let Ok(registry) = read(context).await else { return false };
     let fence = Duty::Fence { server: server.clone(), incarnation };
     duties(&registry, context.me(), context.leading.borrow().is_some()).contains(&fence)
 }
 
-/// One order to one device, and what is told of it.
+/// Runs one action on one device, and publishes the result of a power-off.
 async fn act(
     context: &Context,
     lease: &Slot<LeaseMsg>,
@@ -375,7 +372,7 @@ async fn act(
     let Some(config) = config else { return Err(format!("no fencing device is called {device}")) };
     let began = context.ports.clock.now();
     let outcome = match (&config.kind, action) {
-        // It takes no orders, and as long as it takes.
+        // A watchdog takes no commands and has no timeout.
         (FenceKind::Watchdog, FenceAction::Off) => reset_for_certain(context, lease, target).await,
         (FenceKind::Watchdog, FenceAction::Monitor) => is_armed(context, target),
         (FenceKind::Watchdog, FenceAction::On) => Ok(()),
@@ -397,31 +394,31 @@ async fn act(
     outcome
 }
 
-/// Whether this server may register with its devices: its present incarnation is accepted, and nobody
-/// asks for it to be fenced. One that is being fenced must not undo that.
+/// Whether this server may register with its devices: its incarnation is registered and no fencing is
+/// requested. A server being fenced must not undo that.
 fn may_come_in(context: &Context, registry: &Registry) -> bool {
     let (me, mine) = (context.me(), *context.incarnation.borrow());
     let accepted = registry.presence(me).is_some_and(|p| p.up && p.incarnation == mine);
     accepted && (is_back(context, registry) || !is_withheld(registry, me))
 }
 
-/// Whether this server was fenced in an earlier life, and is back.
+/// Whether an earlier incarnation of this server was fenced and the fencing can be lifted.
 fn is_back(context: &Context, registry: &Registry) -> bool {
     let back = |duty: &Duty| matches!(duty, Duty::Return { .. });
     duties(registry, context.me(), false).iter().any(back)
 }
 
-/// Registers this server with its devices and, where it was fenced, says that it is back.
+/// Registers this server with its devices and, if it was fenced, lifts the fencing.
 async fn come_in(
     context: &Arc<Context>,
     lease: &Slot<LeaseMsg>,
     devices: &[FenceName],
 ) -> Result<(), String> {
     let me = context.me().clone();
-    // As a quorum has it now: what was applied here last may be from before it was fenced.
-    let registry = read(context).await.map_err(|error| format!("{me} is not let in again yet: {error}"))?;
+    // A linearizable read, because the local registry may predate the fencing.
+    let registry = read(context).await.map_err(|error| format!("{me} is not unfenced yet: {error}"))?;
     if !may_come_in(context, &registry) {
-        return Err(format!("{me} is not let in: it shall be fenced, or is not up"));
+        return Err(format!("{me} cannot be unfenced: its fencing is requested, or it is not up"));
     }
     for device in devices {
         let registered = act(context, lease, device, FenceAction::On, &me).await;
@@ -431,9 +428,9 @@ async fn come_in(
         let author = Author::Server(me.clone());
         let lift = Command::FenceLifted { server: me.clone() };
         match propose(context, author, lift, None, Vec::new()).await {
-            Ok(_) => context.tell("fence-lifted", format!("server/{me}"), format!("{me} is let in again")),
-            Err(RegistryError::Refused(_)) => {} // it has been, already
-            Err(error) => return Err(format!("{me} is not let in again yet: {error}")),
+            Ok(_) => context.tell("fence-lifted", format!("server/{me}"), format!("{me} is unfenced")),
+            Err(RegistryError::Refused(_)) => {} // already lifted
+            Err(error) => return Err(format!("{me} is not unfenced yet: {error}")),
         }
     }
     Ok(())
@@ -443,12 +440,12 @@ fn list(devices: &[FenceName]) -> String {
     devices.iter().map(FenceName::as_str).collect::<Vec<_>>().join(" and ")
 }
 
-/// Fences `server` now, without the registry, whose quorum may be gone with it: what breaks a tie of
-/// two (R19). Only devices that prove the server off count. The lighter side waits first. Answers the
-/// devices that confirmed, which the caller records in the registry afterwards.
+/// Fences `server` without the registry, which may have lost its quorum: the fencing tie-break of a two-node
+/// cluster (R19). Only devices that prove a power-off count. The side with the lighter load waits first.
+/// Returns the confirming devices, which the caller records in the registry afterwards.
 ///
 /// # Errors
-/// Why nothing is confirmed.
+/// When no level confirms.
 pub async fn fence_now(
     context: &Context,
     lease: &Slot<LeaseMsg>,
@@ -459,7 +456,7 @@ pub async fn fence_now(
         return Err(format!("{server} is not known"));
     };
     if server == context.me() {
-        return Err("nobody fences itself".into());
+        return Err("a server cannot fence itself".into());
     }
     let levels = proving_levels(&settings.value, &entry.config.value.fencing);
     if levels.is_empty() {
@@ -482,10 +479,10 @@ pub async fn fence_now(
     }
 }
 
-/// Asks a device whether it answers, from this server.
+/// Tests a fencing device from this server.
 ///
 /// # Errors
-/// Why it does not.
+/// When the device does not respond.
 pub async fn test_device(
     context: &Context,
     lease: &Slot<LeaseMsg>,
@@ -495,7 +492,7 @@ pub async fn test_device(
     let names = |name: &&ServerName| {
         config.servers.get(*name).is_some_and(|server| server.fencing.iter().flatten().any(|d| d == device))
     };
-    // A device is asked in the name of a server that it fences, of another one if there is any.
+    // Test with a target that the device fences, preferably another server.
     let others = config.servers.keys().filter(|name| *name != context.me());
     let target = others.chain([context.me()]).find(names).unwrap_or(context.me()).clone();
     act(context, lease, device, FenceAction::Monitor, &target).await

@@ -1,8 +1,7 @@
-//! SWIM gossip over the heartbeat paths: a server that this one cannot hear is asked about
-//! through others.
+//! SWIM gossip over the heartbeat paths, with indirect probes of servers that this one cannot hear.
 //!
-//! Started by the synchronisation supervisor; owns the foca instance. Lost at a restart: its
-//! rumours, which the others bring back. Evidence only: nothing is started or stopped because of it.
+//! Started by the sync supervisor; owns the foca instance. A restart loses its membership state, which the
+//! peers restore. Gossip is only advisory: it never starts or stops anything.
 
 use std::{collections::BTreeSet, num::NonZeroU32, sync::Arc, time::Duration};
 
@@ -18,7 +17,7 @@ use tasuki_core::{ids::ServerName, membership::view::GossipState};
 use super::links::{LinkMessage, Links};
 use crate::{context::Context, follow::Follow, supervise::Slot};
 
-/// A server in gossip: a name, and a count that grows when the server has to come back.
+/// A gossip identity: the server's name, and a counter that grows when it has to rejoin.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Gossiper {
     name: ServerName,
@@ -41,20 +40,17 @@ impl Identity for Gossiper {
     }
 }
 
-/// What the gossip actor is told.
 pub enum GossipMsg {
     /// A message from a peer.
     Heard(Vec<u8>),
-    /// A timer of foca's is due.
+    /// A foca timer has fired.
     Due(Timer<Gossiper>),
     /// Time to look for servers that gossip does not know yet.
     Announce,
 }
 
-/// The actor.
 pub struct GossipActor;
 
-/// Its state.
 pub struct State {
     context: Arc<Context>,
     links: Arc<Links>,
@@ -75,7 +71,8 @@ impl Actor for GossipActor {
     ) -> Result<State, ActorProcessingErr> {
         slot.set(me.clone());
         let timing = context.timing();
-        // A restarted node must win over its own rumour; it may renew a thousand times in between.
+        // A restarted node must supersede its old identity, which may have been renewed up to a thousand
+        // times.
         let life = context.options.incarnation.0 * 1000;
         let identity = Gossiper { name: context.me().clone(), life };
         let servers = u32::try_from(context.config().servers.len()).unwrap_or(u32::MAX);
@@ -105,7 +102,7 @@ impl Actor for GossipActor {
             GossipMsg::Announce => state.announce(),
         };
         if let Err(error) = result {
-            tracing::debug!(%error, "gossip"); // a stale or foreign rumour; the next one mends it
+            tracing::debug!(%error, "gossip"); // a stale or foreign message; later ones correct it
         }
         state.perform(&me);
         Ok(())
@@ -140,7 +137,7 @@ impl State {
                 OwnedNotification::MemberDown(who) => ("gossip-down", who),
                 _ => continue,
             };
-            let word = if kind == "gossip-up" { "is alive" } else { "is heard by nobody" };
+            let word = if kind == "gossip-up" { "is alive" } else { "is unreachable from all servers" };
             self.context.tell(kind, format!("server/{}", who.name), format!("{} {word}", who.name));
         }
         if news {

@@ -1,8 +1,8 @@
-//! The lease: this server's own, and, on the Raft leader, everybody's.
+//! Renews this server's lease and, on the Raft leader, grants all leases.
 //!
-//! Started by the synchronisation supervisor; owns the core's [`Holder`] and [`Grantor`]. Lost at
-//! a restart: both. A holder born anew asks again, within the lease that the guard still counts; a
-//! grant table born anew takes every server to hold a full lease (R2).
+//! Started by the sync supervisor; owns the core's [`Holder`] and [`Grantor`], and a restart loses both. The
+//! new holder requests again while the guard still counts the old lease. The new grantor assumes that every
+//! server holds a full lease (R2).
 
 mod asking;
 mod judging;
@@ -49,48 +49,46 @@ use crate::{
     supervise::Slot,
 };
 
-/// What the lease actor is told.
 pub enum LeaseMsg {
-    /// Time to ask, to confirm the quorum, and to look.
+    /// The heartbeat tick: requests the lease, confirms the quorum and checks for expired leases.
     Beat,
     /// The registry has changed.
     Registry,
     /// The log was applied further.
     Applied,
-    /// A peer asks, over this path.
+    /// A peer's lease request, received on this path.
     Ask(ServerName, NetworkName, Request),
-    /// A server asks by a call; answered with nothing where nothing is granted.
+    /// A lease request by RPC; the reply is `None` if it is not granted.
     Call(ServerName, Request, RpcReplyPort<Option<Grant>>),
-    /// A leader answered.
+    /// A grant from the leader.
     Granted(Grant),
-    /// The same with a beat on this path.
+    /// A grant combined with a heartbeat on this path.
     Renewed(PathKey, Grant),
-    /// A round that was sent then was answered by a quorum in this term (R1, R3).
+    /// A quorum has acknowledged the round sent at this time, in this term (R1, R3).
     Confirmed(Timestamp, Term),
-    /// Something has become of a roll call.
+    /// An event of the quorum check.
     Roll(RollEvent),
-    /// No round of a leader before this one, of this term, was sent after that (R2a).
+    /// No leader before this term sent a round after this time (R2a).
     Youngest(Term, Timestamp),
-    /// A server says that nothing runs any more of what it started before this incarnation (R21).
+    /// A server reports that nothing from before this incarnation still runs on it (R21).
     Stopped(ServerName, Incarnation),
-    /// A node asks for the place of a server that is up on another boot (R5).
+    /// A node asks to replace a server's incarnation that is up under another boot id (R5).
     Booted(ServerName, NewBoot),
-    /// What became of a judgement.
+    /// The result of proposing that a server is dead.
     Judged(ServerName, Result<(), RegistryError>),
-    /// Until when a server may hold a lease that is granted nothing more by this one; `None` otherwise.
+    /// Asks until when a server whose renewals are withheld may hold a lease; `None` if they are not
+    /// withheld.
     Withheld(ServerName, RpcReplyPort<Option<Timestamp>>),
     /// It may be this server's turn to stand for election.
     Turn,
-    /// Somebody's takeover wait is over, between two beats.
+    /// A takeover wait has ended between two ticks.
     Due,
-    /// Everything has stopped: no lease any more (R7).
+    /// Releases the lease after everything has stopped (R7).
     HandBack(RpcReplyPort<()>),
 }
 
-/// The actor.
 pub struct LeaseActor;
 
-/// Its state.
 pub struct State {
     context: Arc<Context>,
     links: Arc<Links>,
@@ -99,36 +97,37 @@ pub struct State {
     respites: Respites,
     knob: Knob,
     times: Times,
-    /// Every node has started since they were changed.
+    /// Every node has restarted since the timing was changed.
     followed: bool,
-    /// What the registry says of those before.
+    /// The earlier timing, according to the registry.
     earlier: Option<Timing>,
-    /// What follows from them now.
+    /// The timing in effect.
     timing: Timing,
     rounds: Arc<tokio::sync::Semaphore>,
     last_round: Timestamp,
     rolls: Rolls,
     roll_late: Alarm,
-    /// Calls for the own lease, and to whom: what the leader before has not answered holds up nothing.
+    /// Limits the lease RPCs in flight per leader, so that calls unanswered by the previous leader block
+    /// nothing.
     calls: (Option<ServerName>, Arc<tokio::sync::Semaphore>),
     beats: u64,
-    /// Grants count as signs of life: see [`asking`].
+    /// Grants double as heartbeats: see [`asking`].
     sparing: bool,
-    /// The last request of each peer, and the path over which it came first.
+    /// Each peer's last request, and the path on which it arrived first.
     asked: BTreeMap<ServerName, ((Incarnation, u64), NetworkName)>,
-    /// Peers that were heard in this actor's life: only their silence says something.
+    /// Peers heard since this actor started; only their silence is meaningful.
     heard: BTreeSet<ServerName>,
-    /// The request of this beat, for whom.
+    /// This tick's lease request and its recipient.
     ask: Option<(ServerName, Request)>,
     next_beat: Alarm,
-    /// When that is, where it may yet be left out.
+    /// The time of the next tick, if it may still be skipped.
     spare_beat: Option<Timestamp>,
     _follow: [Follow; 2],
 }
 
-/// Rounds under way at once: a slow one must not keep the next from starting.
+/// Maximum rounds in flight, so that a slow one does not block the next.
 const ROUNDS: usize = 4;
-/// Calls for the own lease under way at once, to one leader.
+/// Maximum lease RPCs in flight to one leader.
 const CALLS: usize = 4;
 
 impl Actor for LeaseActor {
@@ -194,8 +193,8 @@ impl Actor for LeaseActor {
             LeaseMsg::Registry => state.registry_changed(&me),
             LeaseMsg::Applied => state.applied_changed(&me),
             LeaseMsg::Ask(server, path, request) => {
-                // The same request comes over every path: the first is answered, where it came from. Each is, where
-                // the answer says which path works.
+                // A request arrives on every path, and only the first is answered, on its path. When grants
+                // double as heartbeats, each one is answered, to show which paths work.
                 let asked = (request.incarnation, request.seq);
                 if state.sparing || state.asked.get(&server).is_none_or(|(before, _)| *before != asked) {
                     state.asked.insert(server.clone(), (asked, path));
@@ -213,7 +212,7 @@ impl Actor for LeaseActor {
                     }
                     granted
                 });
-                let _ = reply.send(grant); // whoever asked may have gone
+                let _ = reply.send(grant); // the caller may be gone
             }
             LeaseMsg::Granted(grant) => state.hold(&me, HolderEvent::Granted(grant)),
             LeaseMsg::Renewed(path, grant) => {
@@ -234,7 +233,7 @@ impl Actor for LeaseActor {
                 state.lead(&me, GrantorEvent::Stopped { server, before });
             }
             LeaseMsg::Booted(server, new) => {
-                // The node that asks may have read an old registry.
+                // The requester may have read a stale registry.
                 if boot::needs_admission(&state.context.state(), &server, &new.boot) {
                     state.lead(&me, GrantorEvent::Booted { server, new });
                 }
@@ -245,14 +244,14 @@ impl Actor for LeaseActor {
                 Err(_) => state.lead(&me, GrantorEvent::JudgementUnclear(server)),
             },
             LeaseMsg::Withheld(server, reply) => {
-                let _ = reply.send(state.grantor.withheld_until(&server)); // whoever asked may have gone
+                let _ = reply.send(state.grantor.withheld_until(&server)); // the caller may be gone
             }
             LeaseMsg::Due => state.lead(&me, GrantorEvent::Tick),
             LeaseMsg::Turn => state.round(&me),
             LeaseMsg::HandBack(reply) => {
                 state.hold(&me, HolderEvent::HandBack);
                 state.context.set_lease(None);
-                let _ = reply.send(()); // whoever asked may have gone
+                let _ = reply.send(()); // the caller may be gone
             }
         }
         Ok(())
@@ -276,7 +275,7 @@ impl State {
         self.publish();
     }
 
-    /// The times may have changed, or a change may be over.
+    /// Applies the start or the end of a timing change.
     fn keep_time(&mut self) {
         let present = self.times.present(self.followed, self.context.ports.clock.now());
         let timing = present.timing.clone();
@@ -292,7 +291,7 @@ impl State {
         self.timing = timing;
     }
 
-    /// Peers that were heard before, and are heard on no path now. One that said good-bye is not missed.
+    /// Peers that were heard before and are now silent on all paths, except those that left gracefully.
     fn silent(&mut self) -> BTreeSet<ServerName> {
         let view = self.context.view.borrow().clone();
         let (silent, heard): (Vec<_>, Vec<_>) = view.peers.iter().partition(|(_, peer)| peer.is_silent());
@@ -336,7 +335,7 @@ impl State {
             presence.up.then(|| (name.clone(), presence.incarnation))
         });
         let members: BTreeMap<ServerName, Incarnation> = up.collect();
-        // R5: our own incarnation asks once the registry knows it, and while it has it as up.
+        // R5: request a lease only while the registry has this incarnation as up.
         let mut mine = *self.context.incarnation.borrow();
         let early = planted::is(Planted::AnyIncarnation);
         if early {
@@ -349,13 +348,13 @@ impl State {
         self.lead(me, GrantorEvent::Members(members));
     }
 
-    /// Whose lease ended again and again is given no new work for a while.
+    /// Flap damping: a server whose lease expired repeatedly gets no new groups for a while.
     fn note_respites(&mut self, registry: &Registry, now: Timestamp) {
         for server in registry.servers.keys() {
             let Some(presence) = registry.presence(server) else { continue };
             let Some(pause) = self.respites.look(server, presence, now) else { continue };
             let text = format!(
-                "the lease of {server} has ended again and again: it is given no new groups for {} s, unless no \
+                "the lease of {server} has expired repeatedly: it gets no new groups for {} s, unless no \
                  other server can run them",
                 pause.as_secs()
             );
@@ -365,7 +364,7 @@ impl State {
         }
     }
 
-    /// R4: a grant names the last entry of the leader's log at the moment of the asking.
+    /// R4: a grant carries the leader's last log index at the time of the request.
     fn asked_event(&self, server: ServerName, request: Request) -> Option<GrantorEvent> {
         self.grantor.term()?;
         let last_log = self.context.raft.borrow().as_ref()?.last_log_index();
@@ -410,7 +409,7 @@ impl State {
         }
     }
 
-    /// Asks the leader by a call.
+    /// Requests the lease by RPC.
     fn call(&mut self, me: &ActorRef<LeaseMsg>, request: Request) {
         let leader = self.context.raft_status.borrow().leader.clone();
         if leader.is_none() || leader.as_ref() == Some(self.context.me()) {
@@ -453,7 +452,7 @@ impl State {
             GrantorAction::Judge { server, incarnation, silent } => {
                 self.judge(me, server, incarnation, silent);
             }
-            // Nobody fences itself. Another leader will, when it comes to that.
+            // A server never fences itself; another leader will if necessary.
             GrantorAction::Fence { server, .. } if server == *self.context.me() => {}
             GrantorAction::Fence { server, incarnation, silent } => {
                 self.request_fence(me, server, incarnation, silent);
@@ -466,7 +465,7 @@ impl State {
         }
     }
 
-    /// Tells placement whether this server decides, and who is fit.
+    /// Publishes the leadership and the fit servers for placement.
     fn publish(&self) {
         let now = self.context.ports.clock.now();
         let patience = self.timing.path_lost;

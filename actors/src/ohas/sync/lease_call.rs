@@ -1,11 +1,12 @@
-//! A lease that is asked for by a call: for a server whose datagrams do not reach the leader, or which
-//! the leader's do not reach. The holder counts from its own sending (R1), so a slower way does no harm.
+//! Lease RPCs to and from the leader.
 //!
-//! The second call is a new leader's, which need not wait for leases that have ended before it (R2a). With the third, a
-//! node asks to replace an incarnation of another boot (R5).
+//! - A lease request, for when datagrams are lost in either direction. The holder counts from its own sending
+//!   (R1), so the slower transport is safe.
+//! - A new leader's query, which spares it waiting for leases that have already expired (R2a).
+//! - A node's request to replace an incarnation of another boot (R5).
 //!
-//! All travel as what is proposed to the leader does. An older leader refuses it as a word that it does
-//! not know, and the lease ends as if there were no second way.
+//! All use the `Propose` method. An older leader rejects them as unknown, and the lease then expires as it
+//! would without this fallback.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -33,37 +34,31 @@ use crate::{
     supervise::Slot,
 };
 
-/// The call.
+/// The wire format.
 #[derive(Serialize, Deserialize)]
 enum Call {
-    /// Renew this server's lease.
-    Lease {
-        /// Whose.
-        server: ServerName,
-        /// As in a datagram.
-        request: Request,
-    },
-    /// How long ago was a leader before the one of this term answered (R2a)?
+    /// Renews a server's lease.
+    Lease { server: ServerName, request: Request },
+    /// Asks how long ago a leader of an earlier term was acknowledged (R2a).
     Answered {
-        /// In which the caller leads.
+        /// The caller's term.
         term: Term,
     },
-    /// Admit the caller when the lease of its server has run out (R5).
+    /// Asks for admission once the lease of the caller's server has expired (R5).
     Booted(NewBoot),
 }
 
-/// What a peer asks.
+/// A decoded lease RPC.
 pub enum Asked {
-    /// A server, for its lease.
     Lease(ServerName, Request),
-    /// A new leader, for what was before it.
+    /// A new leader's query about earlier terms.
     Answered(Term),
-    /// A node of a new boot, for the place of its server.
+    /// An admission request from a new boot.
     Booted(NewBoot),
 }
 
-/// R2a: when the last round of a leader before this one can have been sent, as a quorum of the voters says. Those of
-/// older versions say nothing, and are waited for as ever.
+/// R2a: the latest time at which an earlier leader can have sent a round, according to a quorum. Older
+/// versions do not answer, and the full wait then applies.
 pub async fn youngest(context: Arc<Context>, term: Term, limit: Duration) -> Option<Timestamp> {
     let raft = context.raft.borrow().clone()?;
     let (me, configs) = (context.options.raft_id, raft.voters()?.configs);
@@ -88,7 +83,7 @@ pub async fn youngest(context: Arc<Context>, term: Term, limit: Duration) -> Opt
     }
 }
 
-/// Asks whoever leads; `None` when no grant came of it.
+/// Requests the lease from the leader; `None` if it was not granted.
 pub async fn ask(context: Arc<Context>, request: Request, limit: Duration) -> Option<Grant> {
     let call = Call::Lease { server: context.me().clone(), request };
     serde_json::from_slice(&call_leader(&context, &call, limit).await?).ok()?
@@ -115,10 +110,10 @@ async fn call_leader(context: &Context, call: &Call, limit: Duration) -> Option<
     answer.inspect_err(|error| tracing::debug!(%error, "the leader did not answer a lease call")).ok()
 }
 
-/// How long the answer may take.
+/// Timeout for the lease actor's reply.
 const LIMIT: Duration = Duration::from_secs(5);
 
-/// What a peer asks, if it is this and not a proposal.
+/// Decodes a lease RPC; `None` for anything else, such as a proposal.
 pub fn read(method: PeerMethod, body: &[u8]) -> Option<Asked> {
     if method != PeerMethod::Propose {
         return None;
@@ -130,10 +125,10 @@ pub fn read(method: PeerMethod, body: &[u8]) -> Option<Asked> {
     })
 }
 
-/// Answers it, where this server leads.
+/// Serves a lease request. Only the leader grants it.
 ///
 /// # Errors
-/// When there is nobody who could.
+/// When this server has no lease actor.
 pub async fn answer(
     lease: &Slot<LeaseMsg>,
     (server, request): (ServerName, Request),
@@ -148,10 +143,10 @@ pub async fn answer(
     written(&grant)
 }
 
-/// An answer, as it travels.
+/// Serialises a reply.
 ///
 /// # Errors
-/// When it cannot be written.
+/// When serialisation fails.
 pub fn written<T: Serialize>(answer: &T) -> Result<Bytes, PeerError> {
     serde_json::to_vec(answer).map(Bytes::from).map_err(|error| PeerError::Refused(error.to_string()))
 }

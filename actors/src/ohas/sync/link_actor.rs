@@ -1,8 +1,8 @@
-//! One heartbeat path to one peer.
+//! Runs one heartbeat path to one peer.
 //!
-//! Started by the links' supervisor; owns the core's [`Link`] machine. The lease actor gives the
-//! time: one beat of the synchronisation service, one wake-up. Lost at a restart: the
-//! loss statistics and the path's state, which the next beats bring back.
+//! Started by the links' supervisor; owns the core's [`Link`] state machine. The lease actor drives its
+//! ticks, so that all paths share one wake-up. A restart loses the statistics and the path's state, which the
+//! next heartbeats restore.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -26,7 +26,6 @@ use tasuki_core::{
 use super::links::{Echo, LinkMessage, LinkMsg, Links, PathKey, stopped_before};
 use crate::{context::Context, ohas::registry::raft_node::RaftNode};
 
-/// The path of this name.
 fn path_of(context: &Context, name: &NetworkName) -> HeartbeatPath {
     let registry = context.state();
     let heartbeats = match &registry.settings {
@@ -37,10 +36,8 @@ fn path_of(context: &Context, name: &NetworkName) -> HeartbeatPath {
     known.cloned().unwrap_or_else(|| HeartbeatPath::Lan { network: name.clone() })
 }
 
-/// The actor.
 pub struct LinkActor;
 
-/// Its state.
 pub struct State {
     context: Arc<Context>,
     links: Arc<Links>,
@@ -53,18 +50,18 @@ pub struct State {
     one_way: bool,
     distance: Distance,
     far: Option<TooFar>,
-    /// That of the synchronisation service, and at which one statistics were made last.
+    /// The current tick number, and the tick of the last statistics update.
     beat: u64,
     counted: u64,
-    /// Beats to many servers do not go all at once.
+    /// A per-peer offset that staggers the heartbeats.
     phase: u64,
-    /// Who leads, as far as this path knows.
+    /// The leader, as last seen by this path.
     leader: Option<ServerName>,
-    /// A beat was sent since the last tick, with the answer to the peer.
+    /// A heartbeat went out with a grant since the last tick.
     has_beaten: bool,
-    /// While grants are exchanged with the peer in time: whether over this path.
+    /// While grants to or from the peer are on time: whether this path carries them.
     carries: Option<bool>,
-    /// Where they were lately: the pace of that time, by which statistics go.
+    /// The pace during the recent exchange of grants, on which the statistics are based.
     steady: Option<Pace>,
     next: u64,
     sent: BTreeMap<u64, Timestamp>,
@@ -133,7 +130,7 @@ impl Actor for LinkActor {
                 });
                 let heard_us = echo.map(|echo| std::time::Duration::from_nanos(echo.held));
                 let (timing, pace) = state.times(now);
-                // Whoever has just come, or come back, need not wait for a beat that is due much later.
+                // Answer a new or returning peer at once, instead of at the next slow heartbeat.
                 if pace.every > 1 && heard_us.is_none_or(|ago| ago >= pace.late) {
                     state.send_beat(None, now);
                 }
@@ -180,7 +177,7 @@ impl State {
             match grant {
                 Some(grant) => LinkMessage::Renewed { seq, echo, standing, grant },
                 None => {
-                    // A request over a path that works in this direction only would be granted, and the grant lost.
+                    // On a one-way path the request would be granted and the grant lost.
                     let asks = self.carries.unwrap_or(self.link.is_heard());
                     let ask = self.links.ask_for(&self.key.0).filter(|_| asks);
                     LinkMessage::Beat { seq, echo, ask, standing }
@@ -205,8 +202,8 @@ impl State {
         (timing, pace)
     }
 
-    /// Where somebody else leads: how many others follow too. Members of before those levels would miss beats that come
-    /// slowly, or more slowly the more there are.
+    /// For a path between two followers: the number of other followers, which slows its heartbeats. It
+    /// depends on the feature level, because older members would take slow heartbeats for lost ones.
     fn follow(&mut self) -> Option<u64> {
         self.leader.clone_from(&self.context.raft_status.borrow().leader);
         self.links.follow(self.leader.as_ref());
@@ -216,7 +213,7 @@ impl State {
         }
         let registry = self.context.registry.borrow();
         let level = registry.level();
-        // Whose turn it is to stand for election follows from which voters are heard.
+        // Paths between voters stay faster: the election order depends on which voters are heard.
         let sparse = level >= Level::KNOB && self.heard.is_some() && !self.both_vote();
         let others = if sparse { registry.servers.len() } else { 0 };
         (level >= Level::CREDENTIALS).then(|| (others as u64).saturating_sub(2))
@@ -235,11 +232,11 @@ impl State {
         }
         let change = self.link.on(event, pace, now);
         let one_way = self.link.is_one_way(steady);
-        // Statistics once in a while.
+        // Statistics are updated only periodically.
         let due = change.is_some() || one_way != self.one_way || self.beat - self.counted >= 20;
         if due {
             self.counted = self.beat;
-            // Where the cluster sets `detect`, nobody need be told to.
+            // With automatic `detect`, the operator needs no warning.
             let tight = self.punctuality.judge(timing, pace, now).filter(|_| !timing.automatic);
             self.tell_tight(timing, tight);
             self.tell_one_way(one_way);
@@ -255,14 +252,17 @@ impl State {
             PathState::Normal => ("path-normal", format!("{server} is heard on {path}")),
             PathState::Caution => {
                 let (late, patience) = (change.silent.as_millis(), pace.lost.as_millis());
-                ("path-late", format!("{server} is late on {path} by {late} ms of {patience} ms of patience"))
+                (
+                    "path-late",
+                    format!("{server} is late on {path}: silent for {late} ms, timeout {patience} ms"),
+                )
             }
             _ => ("path-lost", format!("{server} is not heard on {path}")),
         };
         self.context.tell(kind, format!("path/{server}/{path}"), text);
     }
 
-    /// Once when it begins, and once when it is over.
+    /// Reports when the path becomes one-way, and when it recovers.
     fn tell_one_way(&mut self, one_way: bool) {
         let before = std::mem::replace(&mut self.one_way, one_way);
         let (server, path) = &self.key;
@@ -277,31 +277,33 @@ impl State {
         self.context.tell(kind, format!("path/{server}/{path}"), text);
     }
 
-    /// Whether the peer is asked for its vote over this path.
+    /// Whether the peer is a voter and this path can carry votes.
     fn votes(&self) -> bool {
         let (server, path) = &self.key;
         !HeartbeatPath::is_evidence_only(path) && self.context.raft_status.borrow().voters.contains(server)
     }
 
-    /// Once when it begins, and once when it is over.
+    /// Reports when the round trip becomes too long for `detect`, and when it recovers.
     fn tell_far(&mut self, timing: &Timing, far: Option<TooFar>) {
         let before = std::mem::replace(&mut self.far, far);
         let (server, path) = &self.key;
         let (kind, text) = match (before, far) {
             (None, Some(far)) => ("path-far", far.sentence(server, path, timing.detect)),
-            (Some(_), None) => ("path-near", format!("answers from {server} come soon enough on {path}")),
+            (Some(_), None) => ("path-near", format!("latency to {server} on {path} is acceptable again")),
             _ => return,
         };
         self.context.tell(kind, format!("path/{server}/{path}"), text);
     }
 
-    /// Once when it begins, and once when it is over.
+    /// Reports when the jitter becomes too high for `detect`, and when it recovers.
     fn tell_tight(&mut self, timing: &Timing, tight: Option<TooTight>) {
         let before = std::mem::replace(&mut self.tight, tight);
         let (server, path) = &self.key;
         let (kind, text) = match (before, tight) {
             (None, Some(tight)) => ("detect-too-tight", tight.sentence(server, path, timing.detect)),
-            (Some(_), None) => ("detect-fits", format!("beats from {server} come in time again on {path}")),
+            (Some(_), None) => {
+                ("detect-fits", format!("heartbeats from {server} are on time again on {path}"))
+            }
             _ => return,
         };
         self.context.tell(kind, format!("path/{server}/{path}"), text);
@@ -379,7 +381,7 @@ mod tests {
             "who hears nothing is answered at once"
         );
         leads("lala");
-        // Another path, which does not rest, sees that first.
+        // Another path, which is not idle, notices the change first.
         links.follow(Some(&"lala".into()));
         assert_eq!(beats(20).await, 21, "one at once, and one each time");
     }

@@ -1,4 +1,5 @@
-//! The heartbeat links of one node, as others see them: what is sent over them, and what is known by them.
+//! The datagram messages between servers, and the state shared by a node's heartbeat paths, from which the
+//! view of the peers is built.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -28,121 +29,113 @@ use crate::{
     supervise::{Slot, SupervisorMsg},
 };
 
-/// What servers say to each other in datagrams.
+/// A datagram between servers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LinkMessage {
-    /// A sign of life on this path.
+    /// A heartbeat.
     Beat {
-        /// Counts the beats of this path.
+        /// Per-path sequence number.
         seq: u64,
-        /// The peer's last beat, for its round trip.
+        /// The peer's last heartbeat, to measure the round trip.
         echo: Option<Echo>,
-        /// To the leader: renew my lease. It rides only on paths on which the leader is heard, so that the
-        /// answer gets through, and costs no datagram of its own.
+        /// A piggybacked lease request to the leader. It is sent only on paths on which the leader is heard,
+        /// so that the grant gets through.
         ask: Option<Request>,
-        /// What the sender's log has (R15).
+        /// The sender's membership numbers (R15).
         standing: Standing,
     },
-    /// Your lease is renewed.
+    /// A lease grant.
     Granted(Grant),
     /// A SWIM message.
     Gossip(Vec<u8>),
-    /// A sign of life on a path that carries evidence only: no lease is asked for here (R21).
+    /// An out-of-band heartbeat, on a path that carries no lease requests (R21).
     Aside {
-        /// Counts the beats of this path.
+        /// Per-path sequence number.
         seq: u64,
-        /// The peer's last beat, for its round trip.
+        /// The peer's last heartbeat, to measure the round trip.
         echo: Option<Echo>,
-        /// Nothing runs any more of what this server's incarnations before this one started, and
-        /// its guard holds no lease.
+        /// Nothing started by the sender's incarnations before this one still runs, and its guard holds no
+        /// lease.
         stopped_before: Option<Incarnation>,
     },
-    /// A call of Raft's leader that has no entries, as it would be made over TLS. Older members do not know it.
+    /// A Raft heartbeat: an `AppendEntries` call without entries. Unknown to older members.
     Sign {
-        /// The sender's count.
+        /// The sender's sequence number.
         number: u64,
-        /// The call.
+        /// The same body as in the RPC.
         body: Vec<u8>,
     },
-    /// The answer to one.
+    /// The acknowledgement of a Raft heartbeat.
     Signed {
-        /// To which.
+        /// The heartbeat's sequence number.
         number: u64,
-        /// The answer.
         body: Vec<u8>,
     },
-    /// Your lease is renewed, and a sign of life: one datagram for both. Members of before level 10 do not know it.
+    /// A lease grant and a heartbeat in one datagram. Needs feature level 10.
     Renewed {
-        /// Counts the beats of this path.
+        /// Per-path sequence number.
         seq: u64,
-        /// The peer's last beat, for its round trip.
+        /// The peer's last heartbeat, to measure the round trip.
         echo: Option<Echo>,
-        /// What the sender's log has (R15).
+        /// The sender's membership numbers (R15).
         standing: Standing,
-        /// The lease.
         grant: Grant,
     },
-    /// A leader's roll call. Members of before level 10 do not know it.
+    /// A leader's quorum check. Needs feature level 10.
     Roll {
-        /// What is asked.
         call: Call,
-        /// What the sender's log has (R15).
+        /// The sender's membership numbers (R15).
         standing: Standing,
     },
-    /// The answer to one.
+    /// The acknowledgement of a quorum check.
     Present {
-        /// To which.
         call: Call,
-        /// Of which store (R23).
+        /// The sender's Raft id (R23).
         me: RaftId,
     },
 }
 
-/// A beat that was received, and how long the answer took.
+/// The echo of a received heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Echo {
-    /// Which beat.
     pub seq: u64,
-    /// Held for so many nanoseconds.
+    /// Nanoseconds between its arrival and this echo.
     pub held: u64,
 }
 
 /// A path to a peer.
 pub type PathKey = (ServerName, NetworkName);
 
-/// What a link is told.
 #[derive(Debug)]
 pub enum LinkMsg {
-    /// A beat arrived.
+    /// A heartbeat arrived.
     Beat {
-        /// The sender's count.
         seq: u64,
-        /// Our last beat, as the sender got it.
+        /// The last of this server's heartbeats that the sender received.
         echo: Option<Echo>,
     },
-    /// Time to look, and to send one if it is due: so many beats of the synchronisation service there were.
+    /// Checks the path and sends a heartbeat if one is due. Carries the sync service's tick count.
     Tick(u64),
-    /// The peer's lease is renewed: that is a beat as well.
+    /// Sends a grant to the peer, which doubles as a heartbeat.
     Renew(Grant),
 }
 
-/// An actor of a path, and how it is woken.
+/// A path's actor and its wake-up schedule.
 #[derive(Default)]
 struct Reached {
     slot: Slot<LinkMsg>,
-    /// Nothing is due on it before this beat, unless somebody else leads.
+    /// The actor needs no tick before this one, unless the leader changes.
     rests_until: u64,
 }
 
-/// The links of one node, as others see them.
+/// The shared state of a node's heartbeat paths.
 #[derive(Default)]
 pub struct Links {
-    /// Their supervisor.
     pub supervisor: Slot<SupervisorMsg>,
     slots: Mutex<BTreeMap<PathKey, Reached>>,
-    /// Beats of the synchronisation service so far.
+    /// The sync service's tick count.
     beats: AtomicU64,
-    /// Whom the paths know to lead.
+    /// The leader, as last seen by the paths.
     leader: Mutex<Option<ServerName>>,
     paths: Mutex<BTreeMap<PathKey, PathView>>,
     gossip: Mutex<BTreeMap<ServerName, GossipState>>,
@@ -171,7 +164,7 @@ impl Links {
         self.exchanges.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Where the actor of a path is reached: from here on the path has one.
+    /// The slot of a path's actor, registering the path if it is new.
     pub fn slot(&self, key: &PathKey) -> Slot<LinkMsg> {
         self.slots().entry(key.clone()).or_default().slot.clone()
     }
@@ -181,14 +174,14 @@ impl Links {
         self.slots().keys().cloned().collect()
     }
 
-    /// Forgets a path that is configured no more.
+    /// Removes a path that is no longer configured.
     pub fn forget(&self, context: &Context, key: &PathKey) {
         self.slots().remove(key);
         self.paths().remove(key);
         self.publish(context, &key.0);
     }
 
-    /// A beat arrived on a path.
+    /// Delivers a received heartbeat.
     pub fn beat(&self, key: &PathKey, seq: u64, echo: Option<Echo>) {
         let slot = self.slots().get(key).map(|path| path.slot.clone());
         if let Some(slot) = slot {
@@ -204,18 +197,18 @@ impl Links {
         }
     }
 
-    /// A grant went over this path, and counts as a sign of life.
+    /// Records a grant on this path as a heartbeat.
     pub(super) fn exchanged(&self, (peer, over): PathKey, timing: &Timing, at: Timestamp) {
         let next = Exchange { at, over };
         self.exchanges().entry(peer).or_insert_with(|| next.clone()).renew(next, timing);
     }
 
-    /// The last one with this peer.
+    /// The last exchange of a grant with this peer.
     pub(super) fn exchange(&self, peer: &ServerName) -> Option<Exchange> {
         self.exchanges().get(peer).cloned()
     }
 
-    /// Before a beat: no path rests to a peer with which a grant is overdue.
+    /// Before a tick, wakes all paths to peers whose grant is overdue.
     pub(super) fn wake_stalled(&self, timing: &Timing, now: Timestamp) {
         self.exchanges().retain(|peer, exchange| {
             if !exchange.stands(timing, now) {
@@ -226,7 +219,6 @@ impl Links {
         });
     }
 
-    /// What gossip says of a server.
     pub fn set_gossip(&self, context: &Context, server: &ServerName, state: GossipState) {
         let before = self.gossip().insert(server.clone(), state);
         if before != Some(state) {
@@ -234,13 +226,12 @@ impl Links {
         }
     }
 
-    /// A path's state is this now.
     pub(super) fn set_path(&self, context: &Context, key: &PathKey, path: PathView) {
         self.paths().insert(key.clone(), path);
         self.publish(context, &key.0);
     }
 
-    /// Nothing is known any more of what comes over this path, from anybody.
+    /// Forgets the state of this path for all peers.
     pub(super) fn drop_path(&self, context: &Context, path: &NetworkName) {
         let gone: Vec<PathKey> = self.paths().keys().filter(|(_, name)| name == path).cloned().collect();
         for key in gone {
@@ -249,7 +240,7 @@ impl Links {
         }
     }
 
-    /// What is believed of one server, to whoever follows the view: each change costs the same, however many there are.
+    /// Updates one server's entry in the view, at a cost independent of the cluster size.
     fn publish(&self, context: &Context, server: &ServerName) {
         let gossip = self.gossip().get(server).copied().unwrap_or(GossipState::Joining);
         let all = self.paths();
@@ -267,7 +258,7 @@ impl Links {
         });
     }
 
-    /// Time to send a beat on every path where one is due, to the leader with this request for the lease.
+    /// Ticks every path that is due. `ask` is the lease request for the leader.
     pub fn beat_all(&self, ask: Option<(ServerName, Request)>) {
         let carries = ask.as_ref().and_then(|(to, _)| Some((to.clone(), self.exchange(to)?.over)));
         *self.ask.lock().unwrap_or_else(PoisonError::into_inner) = ask;
@@ -279,8 +270,8 @@ impl Links {
         }
     }
 
-    /// Nothing is due on this path before that beat, as long as this server leads: its actor need not be woken for what
-    /// costs the more the more servers there are.
+    /// Skips this path's ticks until `until`, as long as `leader` stays the leader. This keeps wake-ups low
+    /// in large clusters.
     pub(super) fn rest(&self, key: &PathKey, until: u64, leader: Option<&ServerName>) {
         let mut slots = self.slots();
         if self.leader().as_ref() == leader
@@ -290,18 +281,18 @@ impl Links {
         }
     }
 
-    /// Whether no path beats at every beat.
+    /// Whether every path is idle at the current tick.
     pub(super) fn all_rest(&self) -> bool {
         let now = self.beats.load(Ordering::Relaxed);
         self.slots().values().all(|path| path.rests_until > now)
     }
 
-    /// What is due at the next beat waits for the one after.
+    /// Skips one tick; its work is done at the next.
     pub(super) fn leave_out_a_beat(&self) {
         self.beats.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Who leads now. When that changes, every path looks at once what it means for it.
+    /// Records the leader. A change wakes all idle paths at once.
     pub(super) fn follow(&self, leader: Option<&ServerName>) {
         if self.leader().as_ref() == leader {
             return;
@@ -314,7 +305,7 @@ impl Links {
         }
     }
 
-    /// The request for the lease that this peer is to be sent.
+    /// The lease request to send to this peer, if any.
     pub(super) fn ask_for(&self, peer: &ServerName) -> Option<Request> {
         let ask = self.ask.lock().unwrap_or_else(PoisonError::into_inner);
         ask.as_ref().filter(|(to, _)| to == peer).map(|(_, request)| request.clone())
@@ -331,7 +322,7 @@ impl Links {
     }
 }
 
-/// Of all paths, those to one server.
+/// The paths to one server.
 fn of<'a, T>(
     server: &'a ServerName,
     all: &'a BTreeMap<PathKey, T>,
@@ -340,8 +331,8 @@ fn of<'a, T>(
     all.range(first..).take_while(move |((of, _), _)| of == server)
 }
 
-/// R21: nothing runs any more of this server's incarnations before this one. A guard can vouch only for its own boot:
-/// this machine may be a clone (R5).
+/// R21: the incarnation before which nothing of this server still runs. A guard can attest only to its own
+/// boot, because this machine may be a clone (R5).
 pub(super) fn stopped_before(context: &Context) -> Option<Incarnation> {
     let registry = context.registry.borrow();
     let known =
@@ -363,8 +354,7 @@ pub fn send_over(context: &Context, to: &ServerName, path: &NetworkName, message
     }
 }
 
-/// All paths to all other servers, as configured. A witness that only votes has no cable but its
-/// network's.
+/// All configured paths to other servers. A voting witness has only network paths.
 pub fn configured(context: &Context) -> BTreeSet<PathKey> {
     let config = context.config();
     let Some(me) = config.servers.get(context.me()) else { return BTreeSet::new() };

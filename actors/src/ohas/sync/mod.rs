@@ -1,4 +1,4 @@
-//! The synchronisation service: heartbeat links, gossip, the lease, the verdict.
+//! The synchronisation (sync) service: heartbeats, gossip, leases, the tie-break, voting files and fencing.
 
 pub mod arbiter_actor;
 mod claim;
@@ -33,16 +33,13 @@ use crate::{
     supervise::{Child, Intensity, Slot, Strategy, SupervisorMsg, SupervisorSpec},
 };
 
-/// What is reached from elsewhere. Each actor is handed what it needs of it.
+/// Handles to the service's actors. Each actor gets only those it needs.
 #[derive(Clone)]
 pub struct Parts {
-    /// The heartbeat links.
     pub links: Arc<Links>,
-    /// Gossip.
     pub gossip: Slot<GossipMsg>,
-    /// The lease; nobody on a witness.
+    /// Empty on a witness.
     pub lease: Slot<LeaseMsg>,
-    /// The voting files.
     pub voting: Arc<VotingDesk>,
 }
 
@@ -54,8 +51,8 @@ impl Default for Parts {
     }
 }
 
-/// The table. Losing one of them loses no service: links, gossip and verdict are evidence, and
-/// the lease goes on in the guard until its end.
+/// The supervisor spec. Restarting a child causes no outage: links, gossip and the verdict are only
+/// observations, and the guard honours the lease until it expires.
 pub fn children(context: &Arc<Context>, parts: &Parts) -> SupervisorSpec {
     let child = |context: &Arc<Context>| context.clone();
     let (a, b, c, d, e) = (child(context), child(context), child(context), child(context), child(context));
@@ -88,7 +85,7 @@ pub fn children(context: &Arc<Context>, parts: &Parts) -> SupervisorSpec {
     }
 }
 
-/// One actor a path and peer; they come and go with the configuration.
+/// The supervisor spec, with one child per peer and path.
 pub(super) fn links_table(context: &Arc<Context>, links: &Arc<Links>) -> SupervisorSpec {
     SupervisorSpec {
         name: "links".into(),
@@ -110,7 +107,7 @@ fn link(context: &Arc<Context>, links: &Arc<Links>, key: PathKey) -> Child {
     Child::worker(link_name(&key), move || (LinkActor, (context.clone(), links.clone(), key.clone())))
 }
 
-/// Starts and ends them.
+/// The reconciler of the link actors.
 pub(super) fn links_keeper(context: &Arc<Context>, links: &Arc<Links>) -> Child {
     let (of, links) = (context.clone(), links.clone());
     keeper("links_keeper", context, &Slot::default(), move || {
@@ -141,7 +138,7 @@ fn follow_links(context: &Arc<Context>, links: &Arc<Links>) {
     context.ports.links.set_peers(peers);
 }
 
-/// One actor a voting file; they come and go with the configuration.
+/// The supervisor spec, with one child per voting file.
 fn voting_files_table(context: &Arc<Context>, voting: &Arc<VotingDesk>) -> SupervisorSpec {
     SupervisorSpec {
         name: "voting_files".into(),

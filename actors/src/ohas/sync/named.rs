@@ -1,5 +1,5 @@
-//! What the tie-break record says of this server when its node starts: one that had claimed before it
-//! ended may go on at once (R16), and need not give the other one time to boot.
+//! Reads the tie-break record at node start. A server that had already won it may continue at once (R16),
+//! without giving the other time to boot.
 
 use std::{sync::Arc, time::Duration};
 
@@ -15,25 +15,24 @@ use tasuki_core::{
 use super::vote_actor::VoteMsg;
 use crate::{context::Context, ohas::registry::register, ports::RegisterError};
 
-/// The longest pause between two questions.
+/// Maximum retry delay.
 const LONGEST: Duration = Duration::from_secs(1);
 
-/// Asks until there is an answer: nobody but this server could make the record name it later.
+/// Retries until there is an answer, then caches it: only this server could later make the record name it.
 pub struct Named {
     asks: bool,
-    /// The next question not before.
+    /// Earliest time of the next read.
     again: Timestamp,
     pause: Duration,
     answer: Option<Option<Record>>,
 }
 
 impl Named {
-    /// Nothing was asked yet: that is due now.
     pub fn new(now: Timestamp) -> Self {
         Self { asks: false, again: now, pause: Duration::ZERO, answer: None }
     }
 
-    /// Whether the record is known to say that this server goes on alone. Asks where it is not known.
+    /// Whether the record is known to let this server continue alone. Starts a read if it is unknown.
     pub fn is_so(&mut self, context: &Arc<Context>, me: &ActorRef<VoteMsg>, own: &OwnLog) -> bool {
         if let Some(record) = &self.answer {
             return may_claim_at_once(record.as_ref(), own);
@@ -53,16 +52,16 @@ impl Named {
         false
     }
 
-    /// The node's start is over.
+    /// Ends the start-up phase.
     pub fn forget(&mut self) {
         self.answer = Some(None);
     }
 
-    /// What was answered; asked again after a pause that grows where it was nothing.
+    /// Stores the answer, or schedules a retry with exponential backoff.
     pub fn answered(&mut self, context: &Context, answer: Result<Option<Record>, RegisterError>) {
         self.asks = false;
         match answer {
-            _ if self.answer.is_some() => {} // overtaken
+            _ if self.answer.is_some() => {} // superseded
             Ok(record) => self.answer = Some(record),
             Err(_) => {
                 self.pause = (self.pause * 2).clamp(context.timing().beat.min(LONGEST), LONGEST);

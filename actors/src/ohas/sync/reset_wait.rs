@@ -1,5 +1,5 @@
-//! Fencing by the target's own watchdog: waits until it has reset the machine for certain. The decision
-//! is the core's (`membership::reset`); here is the waiting, and the question to whoever grants leases.
+//! Watchdog fencing: waits until the target's own watchdog must have reset it. The core decides when
+//! (`membership::reset`); this module queries the lease actor and sleeps.
 
 use std::time::Duration;
 
@@ -12,15 +12,15 @@ use tasuki_core::{
 use super::lease_actor::LeaseMsg;
 use crate::{context::Context, supervise::Slot};
 
-/// Between two questions to a lease actor that may not have seen yet what the registry asks for.
+/// Polling interval while the lease actor has not yet seen the fencing request.
 const AGAIN: Duration = Duration::from_millis(10);
-/// The lease actor answers at once, or is being restarted.
+/// The lease actor answers at once unless it is restarting.
 const ANSWER: Duration = Duration::from_secs(1);
 
-/// Returns once nothing of `target` can run any more. Asked for while the registry has it withheld.
+/// Returns once nothing can still run on `target`. Call it while the registry withholds the target's lease.
 ///
 /// # Errors
-/// Why that cannot be known.
+/// When a reset cannot be guaranteed.
 pub(super) async fn reset_for_certain(
     context: &Context,
     lease: &Slot<LeaseMsg>,
@@ -32,7 +32,7 @@ pub(super) async fn reset_for_certain(
     loop {
         match reset_by(&context.state(), target, withheld_until(lease, target).await) {
             Ok(by) if by <= now() => return Ok(()),
-            // Asked again after that: it must have been withheld all the time.
+            // Check again afterwards: the lease must have been withheld throughout.
             Ok(by) => tokio::time::sleep(by.since(now())).await,
             Err(NoReset::StillGranted(_)) if now() < patience => tokio::time::sleep(AGAIN).await,
             Err(error) => return Err(error.to_string()),
@@ -40,10 +40,10 @@ pub(super) async fn reset_for_certain(
     }
 }
 
-/// Whether a watchdog would confirm: whether the target's guard has told of one.
+/// Checks that the target's guard has reported an armed watchdog.
 ///
 /// # Errors
-/// Why not.
+/// When it has not.
 pub(super) fn is_armed(context: &Context, target: &ServerName) -> Result<(), String> {
     reset_by(&context.state(), target, Some(Timestamp(0))).map(drop).map_err(|error| error.to_string())
 }

@@ -1,8 +1,8 @@
-//! Asks the tie-break for its record again and again, so that people are told while both servers
-//! are up that it would not answer, and so that there is a connection when it matters.
+//! Polls the tie-break record, to warn of an outage while both servers are still up and to keep the
+//! connection open.
 //!
-//! Started by the synchronisation supervisor; owns how often in a row it was not answered. Lost at a
-//! restart: that. Nothing is decided here.
+//! Started by the sync supervisor. It makes no decisions, and a restart loses only the count of consecutive
+//! failures.
 
 use std::sync::Arc;
 
@@ -13,19 +13,15 @@ use crate::{
     context::Context, follow::Follow, ohas::registry::register, ports::RegisterError, said::TieBreakSeen,
 };
 
-/// What the watch is told.
 #[derive(Debug)]
 pub enum WatchMsg {
-    /// Time to ask.
     Look,
-    /// What was answered, at which place.
+    /// The store's description and the result of the read.
     Answered(String, Result<Option<Record>, RegisterError>),
 }
 
-/// The actor.
 pub struct TieBreakWatchActor;
 
-/// Its state.
 pub struct State {
     context: Arc<Context>,
     asks: bool,
@@ -33,7 +29,7 @@ pub struct State {
     _follow: Follow,
 }
 
-/// One answer may be late for many reasons.
+/// Consecutive failures before a warning; a single one may be transient.
 const FAILURES: u32 = 2;
 
 impl Actor for TieBreakWatchActor {
@@ -106,7 +102,7 @@ impl State {
                 let problem = error.to_string();
                 if !was_lost {
                     let text = format!(
-                        "{place} does not help: {problem}; if a server were lost now, the other stops"
+                        "{place} is unavailable: {problem}; if one server fails now, the other will stop too"
                     );
                     self.context.tell("tie-break-lost", "cluster", text);
                 }

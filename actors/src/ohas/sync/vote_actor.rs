@@ -1,8 +1,8 @@
-//! One of two servers that loses the other asks the tie-break whether it may go on alone.
+//! Starts the tie-break when one server of a two-node cluster loses contact with the other.
 //!
-//! Started by the synchronisation supervisor; owns since when nothing was exchanged with the other.
-//! Lost at a restart: that, which begins anew, what the record said at the start, and under which membership they exchanged entries
-//! last, so that a fence breaks no tie before they have done so again (R19).
+//! Started by the sync supervisor. A restart loses the time of the last exchange, the record read at
+//! start-up, and the membership of the last exchange. Fencing therefore cannot break a tie until entries have
+//! been exchanged again (R19).
 
 use std::{sync::Arc, time::Duration};
 
@@ -31,33 +31,28 @@ use crate::{
     supervise::Slot,
 };
 
-/// What the vote actor is told.
 #[derive(Debug)]
 pub enum VoteMsg {
-    /// Time to look.
     Beat,
     /// The voters may have changed.
     Voters,
-    /// What became of a claim.
     Claimed(Outcome),
-    /// What the record says, asked when the node starts.
+    /// The result of reading the record at node start.
     Named(Result<Option<Record>, RegisterError>),
 }
 
-/// The actor.
 pub struct VoteActor;
 
-/// Its state.
 pub struct State {
     context: Arc<Context>,
     lease: Slot<LeaseMsg>,
-    /// The other one, and what was exchanged with it.
+    /// The exchanges with the other voter.
     other: Option<Exchanges>,
     named: Named,
     busy: bool,
-    /// The next claim not before.
+    /// Earliest time of the next claim.
     again: Timestamp,
-    /// Only one of two voters looks at every beat.
+    /// Armed only while this server is one of two voters.
     next_look: Alarm,
     _follow: [Follow; 2],
 }
@@ -139,18 +134,18 @@ impl State {
         let replicated = exchanges.replicated == Some(own.number);
         let kind = register::configured(&self.context, &registry);
         if kind == TieBreak::None {
-            raft.lift_hold(); // it was taken out of the configuration: two that lose each other stop
+            raft.lift_hold(); // the tie-break was removed: a partition now stops both servers
         }
         let name = raft.member(other).map(|member| member.server);
         let silent = name.as_ref().is_none_or(|name| self.is_silent(name));
         let beginning = if none_yet {
             self.beginning(me, &registry, &own, silent)
         } else {
-            self.named.forget(); // from here on it is changed by whoever leads
+            self.named.forget(); // from here on the leader maintains the record
             Beginning::Over
         };
         let due = since >= self.wait_for(&registry, name.as_ref(), silent, beginning);
-        let listens = raft.on_hold() && !silent; // it is there, and has more to say
+        let listens = raft.on_hold() && !silent; // the other server is alive and may be ahead
         if kind == TieBreak::None || !due || listens || self.stops(&registry) {
             self.waits(None);
             return;
@@ -161,7 +156,7 @@ impl State {
             Claim { context: self.context.clone(), lease: self.lease.clone(), raft, own, other, replicated };
         let me = me.clone();
         if self.context.tie_break.waits.borrow().is_none() {
-            let (text, lost) = (format!("{} is lost, and the tie-break is asked", claim.other), since);
+            let (text, lost) = (format!("{} is lost: starting the tie-break", claim.other), since);
             self.context.tell(
                 "tie-break-asked",
                 "cluster",
@@ -190,7 +185,7 @@ impl State {
         }
     }
 
-    /// What was exchanged with the other one, as of now.
+    /// Updates the record of exchanges with the other voter.
     fn exchanges(&mut self, raft: &RaftNode, own: &OwnLog, other: RaftId, now: Timestamp) -> &Exchanges {
         let count = raft.exchanges(other);
         let fresh = Exchanges { with: other, count: 0, last: now, none_yet: true, replicated: None };
@@ -199,7 +194,8 @@ impl State {
         if exchanges.count != count {
             (exchanges.count, exchanges.last, exchanges.none_yet) = (count, now, false);
             let settled = raft.voters().is_some_and(|last| last.committed && last.number == own.number);
-            // R19: of both, not only of this one: the other may have gone on alone since.
+            // R19: it must be the membership of both servers, because the other may have continued alone
+            // since.
             let both = raft.exchanged_under(other) == Some(own.number);
             if settled && both && own.configs.len() == 1 {
                 exchanges.replicated = Some(own.number);
@@ -208,14 +204,15 @@ impl State {
         self.other.insert(exchanges)
     }
 
-    /// Not heard on any network. A serial line or a voting file only says that it lives.
+    /// Whether the server is silent on all networks. A serial line or a voting file only shows that it is
+    /// alive.
     fn is_silent(&self, name: &ServerName) -> bool {
         let view = self.context.view.borrow();
         let peer = view.peers.get(name);
         peer.is_none_or(|peer| peer.is_silent() || !peer.heard_only_on().is_empty())
     }
 
-    /// How long without an exchange until the other one is taken as lost.
+    /// How long without an exchange before the other server counts as lost.
     fn wait_for(
         &self,
         registry: &Registry,
@@ -234,7 +231,7 @@ impl State {
         patience(&timing, silent).max(time_to_come_up(beginning, startup, &timing)) + delay
     }
 
-    /// What this node's start says of the other one, with which nothing was exchanged since.
+    /// Classifies this node's start, which sets the wait for a peer not heard since.
     fn beginning(
         &mut self,
         me: &ActorRef<VoteMsg>,
@@ -252,7 +249,7 @@ impl State {
         }
     }
 
-    /// One that is stopping takes nothing over; both together stay the two that they are (R22).
+    /// A stopping server takes nothing over; if both stop, both remain voters (R22).
     fn stops(&self, registry: &Registry) -> bool {
         let me = self.context.me();
         let leaves = registry.presence(me).is_some_and(|p| matches!(p.mode, ServerMode::Leaving(_)));

@@ -1,9 +1,8 @@
-//! One voting file: this server's beat is written into it, the others' are read (R18).
+//! Disk heartbeats through one voting file: writes this server's block and reads the others' (R18).
 //!
-//! Started by the voting files' supervisor. What is read is evidence, as a heartbeat path; a server
-//! that finds its own incarnation evicted there stands down at once (the kill block). Lost at a
-//! restart: the file's state, which the next exchange brings back. No handler waits for the disk: one
-//! exchange at a time is under way in a task.
+//! Started by the voting files' supervisor. The file counts as a heartbeat path. A server that finds its own
+//! incarnation evicted there self-fences at once (the kill block). A restart loses the file's state, which
+//! the next exchange restores. No handler waits for the disk: a task runs one exchange at a time.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -34,18 +33,17 @@ use crate::{
     supervise::{Child, Slot, SupervisorMsg},
 };
 
-/// How a voting file is.
+/// The state of a voting file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FileView {
-    /// Which.
     pub path: PathBuf,
-    /// Why it does not work; nothing when it does. `None` until it was tried.
+    /// `None` before the first attempt, `Some(None)` while it works, else the error.
     pub failed: Option<Option<String>>,
-    /// Since when it is so (boot clock).
+    /// When it entered this state (boot clock).
     pub since: Timestamp,
     /// When it was last read and written (boot clock).
     pub last: Option<Timestamp>,
-    /// How long that took.
+    /// Duration of the last exchange.
     #[serde(with = "millis")]
     pub latency: Duration,
     /// It has not worked for the whole of `disk_timeout`.
@@ -65,18 +63,17 @@ impl FileView {
     }
 }
 
-/// The voting files of one node, as others see them.
+/// The shared state of a node's voting files.
 pub struct VotingDesk {
     links: Arc<Links>,
     lease: Slot<LeaseMsg>,
-    /// Their supervisor.
     pub supervisor: Slot<SupervisorMsg>,
     files: Mutex<BTreeMap<PathBuf, FileView>>,
     majority_lost: Mutex<bool>,
 }
 
 impl VotingDesk {
-    /// No file yet. What is read in them says how servers are, as their links do, and what has stopped.
+    /// Disk heartbeats are reported to `links`, and reported stops to `lease`.
     #[must_use]
     pub fn new(links: Arc<Links>, lease: Slot<LeaseMsg>) -> Self {
         let (files, majority_lost) = (Mutex::default(), Mutex::default());
@@ -87,7 +84,7 @@ impl VotingDesk {
         self.files.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// How the files are, in the order of their configuration.
+    /// The files' states, in configuration order.
     #[must_use]
     pub fn views(&self, context: &Context) -> Vec<FileView> {
         let files = self.files();
@@ -99,7 +96,6 @@ impl VotingDesk {
         configured(context).files.iter().map(|path| self.child(context, path)).collect()
     }
 
-    /// The actor for one file.
     fn child(self: &Arc<Self>, context: &Arc<Context>, path: &Path) -> Child {
         let now = context.ports.clock.now();
         self.files().entry(path.to_owned()).or_insert_with(|| FileView::new(path, now));
@@ -109,7 +105,7 @@ impl VotingDesk {
         })
     }
 
-    /// Starts an actor for each configured file, and ends those that are configured no more.
+    /// Starts an actor for each configured file, and stops those of removed files.
     pub fn follow(self: &Arc<Self>, context: &Arc<Context>) {
         let wanted: BTreeSet<PathBuf> = configured(context).files.into_iter().collect();
         let known: BTreeSet<PathBuf> = self.files().keys().cloned().collect();
@@ -135,7 +131,7 @@ impl VotingDesk {
         self.weigh(context);
     }
 
-    /// A lost majority is told once, and so is its end.
+    /// Reports the loss and the return of a majority of the files, once each.
     fn weigh(&self, context: &Context) {
         let votes = configured(context);
         let files = self.files();
@@ -158,7 +154,6 @@ impl VotingDesk {
     }
 }
 
-/// The votes as configured.
 #[must_use]
 pub fn configured(context: &Context) -> Votes {
     match &context.registry.borrow().settings {
@@ -176,7 +171,7 @@ fn name_on(path: &Path) -> NetworkName {
     HeartbeatPath::Disk { device: path.to_owned() }.name()
 }
 
-/// Often enough that an evicted server reads it while its lease lasts.
+/// Short enough for an evicted server to read its eviction before its lease expires.
 fn interval(timing: &Timing) -> Duration {
     (timing.detect / 8).max(Duration::from_millis(20))
 }
@@ -186,10 +181,9 @@ fn pace(timing: &Timing) -> Pace {
     Pace { every: 1, late: lost / 2, lost }
 }
 
-/// Whom this server, as leader, puts out: servers that were not heard on any network for half a
-/// lease, as long as a quorum has followed since they fell silent, and whose lease is not renewed by calls
-/// either. Most of them read it while their
-/// lease lasts still, stop, and say so: then nobody waits for the lease's end.
+/// The servers that this leader evicts: those silent on all networks for half a lease and not renewed by RPC,
+/// provided that a quorum has confirmed the leader since they fell silent. Most read this before their lease
+/// expires, stop and report it, which shortens the takeover.
 #[must_use]
 pub fn evicted(context: &Context, now: Timestamp) -> BTreeMap<ServerName, Incarnation> {
     let timing = context.present_timing();
@@ -206,7 +200,7 @@ pub fn evicted(context: &Context, now: Timestamp) -> BTreeMap<ServerName, Incarn
         let silent = networks().all(|(_, path)| path.state == PathState::Error);
         let Some(since) = networks().map(|(_, path)| path.since).max().filter(|_| silent) else { continue };
         let silence = now.since(since) + timing.path_lost;
-        // The own lease is counted from the sending of the last round that a quorum answered.
+        // This server's lease counts from the sending of the last round that a quorum acknowledged.
         let confirmed = end.since(since) + timing.path_lost >= timing.lease && end > now;
         if let Some(presence) = state.presence(server)
             && presence.incarnation.0 > 0
@@ -219,19 +213,16 @@ pub fn evicted(context: &Context, now: Timestamp) -> BTreeMap<ServerName, Incarn
     evicted
 }
 
-/// What a voting file's actor is told.
 #[derive(Debug)]
 pub enum VotingFileMsg {
-    /// Time to write and to read.
+    /// Starts an exchange.
     Beat,
-    /// What came of it, and how long it took.
+    /// The result and duration of an exchange.
     Exchanged(Result<Vec<DiskBeat>, VotingFileError>, Duration),
 }
 
-/// The actor.
 pub struct VotingFileActor;
 
-/// Its state.
 pub struct State {
     context: Arc<Context>,
     desk: Arc<VotingDesk>,
@@ -239,7 +230,7 @@ pub struct State {
     view: FileView,
     seq: u64,
     under_way: bool,
-    /// Since when it has not worked.
+    /// The time of the last success, or of this actor's start.
     failing: Timestamp,
     peers: BTreeMap<ServerName, Peer>,
     _beats: Follow,
@@ -315,7 +306,7 @@ impl State {
             let began = context.ports.clock.now();
             let outcome = context.ports.voting_files.exchange(&path, &own).await;
             let took = context.ports.clock.now().since(began);
-            let _ = me.cast(VotingFileMsg::Exchanged(outcome, took)); // it may be configured no more
+            let _ = me.cast(VotingFileMsg::Exchanged(outcome, took)); // the file may have been removed
         });
     }
 
@@ -335,7 +326,7 @@ impl State {
         }
     }
 
-    /// Its state, and the news of it.
+    /// Updates the file's state and reports a change.
     fn turn(&mut self, failed: Option<String>, now: Timestamp) {
         let was_online = self.view.is_online();
         let first = self.view.failed.is_none();
@@ -353,8 +344,8 @@ impl State {
         self.look(now);
     }
 
-    /// Whether it is lost by now: apart from the patience with servers, since shared storage may fail
-    /// over slowly.
+    /// Checks whether the file is lost. `disk_timeout` is separate from the servers' timeout, because shared
+    /// storage may fail over slowly.
     fn look(&mut self, now: Timestamp) {
         let limit = configured(&self.context).disk_timeout;
         let lost = !self.view.is_online() && now.since(self.failing) >= limit
@@ -379,7 +370,7 @@ impl State {
             last: (beat.incarnation, beat.seq),
             beats: 0,
         });
-        // Only a beat that is newer than the one before is a sign of life: a block stays.
+        // Blocks persist, so only a newer one counts as a heartbeat.
         if (beat.incarnation, beat.seq) <= peer.last {
             return;
         }
@@ -399,7 +390,7 @@ impl State {
         }
         let mine = context.options.incarnation;
         if beat.evicts.get(context.me()) == Some(&mine) && context.ports.guard.lease_end().is_some() {
-            let why = format!("{} has evicted this server, as {} says", beat.server, self.path.display());
+            let why = format!("{} has evicted this server through {}", beat.server, self.path.display());
             context.tell("evicted", format!("server/{}", context.me()), why.clone());
             context.ports.guard.stand_down(&why);
         }
@@ -411,7 +402,7 @@ mod tests {
     use super::*;
     use crate::mock::{self, Machine};
 
-    /// What lala writes.
+    /// The block of lala.
     fn beat(seq: u64, evicts: Option<u64>) -> DiskBeat {
         let evicts = evicts.map(|incarnation| ("kiki".into(), Incarnation(incarnation)));
         DiskBeat {

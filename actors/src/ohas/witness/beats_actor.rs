@@ -1,6 +1,6 @@
-//! The heartbeats of a witness: at a server the lease gives the time, and a witness has none.
+//! Drives a witness's heartbeats. On a server the lease actor does that, and a witness has none.
 //!
-//! Started by the synchronisation supervisor of a witness; owns nothing that a restart loses.
+//! Started by the witness's sync supervisor. A restart loses nothing.
 
 use std::{sync::Arc, time::Duration};
 
@@ -8,14 +8,12 @@ use ractor::{Actor, ActorProcessingErr, ActorRef};
 
 use crate::{context::Context, follow::Follow, ohas::sync::links::Links};
 
-/// Time to be heard.
+/// The heartbeat tick.
 #[derive(Debug)]
 pub struct Beat;
 
-/// The actor.
 pub struct BeatsActor;
 
-/// Its state.
 pub struct State {
     links: Arc<Links>,
     context: Arc<Context>,

@@ -1,10 +1,9 @@
-//! Hands Raft's leadership on: a leader grants leases and decides, and a witness does neither.
+//! Transfers Raft leadership away from a witness, which cannot grant leases or place groups.
 //!
-//! Now and then a witness has to lead for a moment: its log has an entry that the only server left
-//! lacks, and that server cannot be elected before it has it.
+//! A witness must sometimes lead briefly: when its log has an entry that the only remaining server lacks,
+//! that server cannot be elected until it has received it.
 //!
-//! Started by the registry's supervisor of a witness; owns a count of tries, which a restart begins
-//! anew.
+//! Started by the witness's registry supervisor. A restart resets the count of attempts.
 
 use std::sync::Arc;
 
@@ -22,18 +21,16 @@ use crate::{context::Context, follow::Follow};
 #[derive(Debug)]
 pub struct Look;
 
-/// The actor.
 pub struct HandoverActor;
 
-/// Its state.
 pub struct State {
     context: Arc<Context>,
-    /// Times that leadership was handed over since this witness came to lead.
+    /// Transfer attempts since this witness became leader.
     tries: usize,
     _follow: [Follow; 2],
 }
 
-/// So often one heir is tried before the next.
+/// Attempts per candidate before the next one is tried.
 const TRIES: usize = 3;
 
 impl Actor for HandoverActor {
@@ -48,7 +45,7 @@ impl Actor for HandoverActor {
     ) -> Result<State, ActorProcessingErr> {
         let follow = [
             Follow::changes(context.raft_status.subscribe(), me.clone(), || Look),
-            // An heir that is behind is asked until it has caught up.
+            // Retries until a lagging candidate has caught up.
             Follow::beats(context.born, context.timing().beat, me, || Look),
         ];
         Ok(State { context, tries: 0, _follow: follow })
@@ -72,18 +69,18 @@ impl Actor for HandoverActor {
             state.context.tell(
                 "leadership-handed-on",
                 object,
-                format!("a witness does not lead: {name} should"),
+                format!("a witness cannot lead: transferring leadership to {name}"),
             );
         }
         state.tries += 1;
         if let Err(error) = raft.transfer_leadership(*heir).await {
-            tracing::debug!(%error, "leadership was not handed on; trying again");
+            tracing::debug!(%error, "leadership transfer failed; retrying");
         }
         Ok(())
     }
 }
 
-/// The servers that could lead, the likeliest first: those that are heard, and lack the least.
+/// The candidates for leadership, best first: those that are heard and lag least.
 fn heirs(context: &Context, raft: &RaftNode) -> Vec<(RaftId, ServerName)> {
     let (config, view) = (context.config(), context.view.borrow().clone());
     let members = raft.members().into_iter().filter(|(.., votes)| *votes);
@@ -102,7 +99,7 @@ fn rank(
     };
     let mut ranked: Vec<_> = candidates
         .filter_map(|(id, server, lag)| {
-            // A witness behind a router has no heartbeat paths: then all it knows is the lag.
+            // A witness behind a router has no heartbeat paths, and knows only the lag.
             let silent = view.peers.get(&server).is_some_and(|peer| peer.is_silent());
             Some(((silent, lag.unwrap_or(u64::MAX), number(&server)?), id, server))
         })

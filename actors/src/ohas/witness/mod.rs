@@ -1,5 +1,5 @@
-//! The root of the tree of a witness that votes: it keeps the registry and is heard, and has
-//! nothing that could hold a lease, run a group, or decide about either.
+//! The supervision tree of a voting witness. It replicates the registry and sends heartbeats, but has no
+//! actors for leases, groups or placement.
 
 pub mod beats_actor;
 pub mod handover_actor;
@@ -17,7 +17,7 @@ use crate::{
     supervise::{Child, Intensity, Strategy, SupervisorSpec},
 };
 
-/// The table, in order of start.
+/// The root supervisor spec, in start order.
 pub fn children(context: &Arc<Context>, parts: &sync::Parts) -> SupervisorSpec {
     let (a, b, c, parts) = (context.clone(), context.clone(), context.clone(), parts.clone());
     spec(
@@ -32,7 +32,7 @@ pub fn children(context: &Arc<Context>, parts: &sync::Parts) -> SupervisorSpec {
     )
 }
 
-/// What works on Raft is restarted with it.
+/// Actors that use Raft restart with it.
 fn registry(context: &Arc<Context>) -> SupervisorSpec {
     let (a, b, c) = (context.clone(), context.clone(), context.clone());
     spec(
@@ -64,9 +64,9 @@ fn heartbeats(context: &Arc<Context>, parts: &sync::Parts) -> SupervisorSpec {
     )
 }
 
-/// What Raft is started with. A server stands for election when its turn has come. A witness does by Raft's own
-/// timers, twice as late as the first server: it would only hand leadership on. It has to vote for that server, and
-/// so has to be through with a silent leader by then.
+/// Raft's start-up timeouts. A server triggers its own elections. A witness uses Raft's timers and stands
+/// twice as late as the first server, since it would only transfer leadership. It must have given up on a
+/// silent leader by the time that server asks for its vote.
 #[must_use]
 pub fn raft_times(context: &Context) -> RaftTimes {
     let (timing, moment) = (context.shortest_timing(), Duration::from_millis(1));

@@ -1,4 +1,4 @@
-//! When this server asks for its own lease, and when it beats next, as the core's [`exchange`] says.
+//! Schedules this server's lease requests and heartbeats, following the core's [`exchange`].
 
 use std::{sync::atomic::Ordering, time::Duration};
 
@@ -15,7 +15,7 @@ use super::{LeaseMsg, State};
 use crate::{follow::until_beat, ohas::sync::links::PathKey};
 
 impl State {
-    /// Asks for the own lease where that is of use, and has the paths beat.
+    /// Requests the lease if needed, and ticks all paths.
     pub(super) fn ask_and_beat(&mut self, me: &ActorRef<LeaseMsg>) {
         let (leader, voters) = {
             let status = self.context.raft_status.borrow();
@@ -49,7 +49,7 @@ impl State {
         self.spare_beat = Some(now + wait).filter(|_| self.sparing);
     }
 
-    /// After a renewal: nobody is woken for the beat between two rounds if nothing is to be done at it.
+    /// After a renewal, skips the tick between two rounds if it would have nothing to do.
     pub(super) fn sleep_through_a_beat(&mut self) {
         let has_round = self.grantor.term().is_some() && !self.beats.is_multiple_of(BEATS_A_ROUND.into());
         let now = self.context.ports.clock.now();
@@ -63,7 +63,7 @@ impl State {
         }
     }
 
-    /// A grant went over this path.
+    /// Records a grant on this path as a heartbeat.
     pub(super) fn exchanged(&self, path: PathKey) {
         if self.sparing {
             self.links.exchanged(path, &self.timing, self.context.ports.clock.now());

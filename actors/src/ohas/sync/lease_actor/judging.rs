@@ -1,4 +1,5 @@
-//! The end of a server whose lease has run out, as the leader proposes it.
+//! The leader's proposals after a lease has expired: declare the server dead, fence it, or admit its new
+//! boot.
 
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ use super::{LeaseMsg, State};
 use crate::propose::propose;
 
 impl State {
-    /// A takeover does not wait for the next beat.
+    /// Sets a timer, so that a takeover does not wait for the next tick.
     pub(super) fn judge_in_time(&self, me: &ActorRef<LeaseMsg>) {
         let left = self.grantor.next_judgement().map(|due| due.since(self.context.ports.clock.now()));
         if let Some(left) = left.filter(|left| *left < self.timing.beat) {
@@ -22,7 +23,7 @@ impl State {
         }
     }
 
-    /// R36: its groups are taken over once a device or an operator has confirmed its end.
+    /// R36: the server's groups fail over once a device or an operator has confirmed the fencing.
     pub(super) fn request_fence(
         &self,
         me: &ActorRef<LeaseMsg>,
@@ -31,7 +32,7 @@ impl State {
         silent: Duration,
     ) {
         let because = format!("no lease request for {} ms", silent.as_millis());
-        let text = format!("{server} sent no lease request for {} ms: it is fenced", silent.as_millis());
+        let text = format!("{server} sent no lease request for {} ms: fencing it", silent.as_millis());
         self.context.tell("fence-requested", format!("server/{server}"), text);
         let command = Command::RequestFence { server: server.clone(), incarnation, because };
         self.propose_end(me, server, command, Reason::LeaseRanOut { silent });
@@ -44,9 +45,9 @@ impl State {
         incarnation: Incarnation,
         silent: Duration,
     ) {
-        let text = format!("{server} sent no lease request for {} ms: it is gone", silent.as_millis());
+        let text = format!("{server} sent no lease request for {} ms: declared dead", silent.as_millis());
         self.context.tell("server-judged", format!("server/{server}"), text);
-        // One that has fencing devices is judged only by what it said itself.
+        // A server with fencing devices gets here only if it reported its own stop.
         let command = if is_guarded(&self.context.state(), &server) {
             Command::ServerStopped { server: server.clone(), incarnation }
         } else {
@@ -55,7 +56,7 @@ impl State {
         self.propose_end(me, server, command, Reason::LeaseRanOut { silent });
     }
 
-    /// R5: the server has rebooted, and the lease of its `old` incarnation has run out.
+    /// R5: the server has rebooted, and the lease of its `old` incarnation has expired.
     pub(super) fn admit(&self, server: ServerName, old: Incarnation, NewBoot { incarnation, boot }: NewBoot) {
         let (registry, key) = (self.context.state(), Key::Presence(server.clone()));
         // The registry may be ahead of the grantor.
@@ -67,7 +68,7 @@ impl State {
 
     pub(super) fn report_clone(&self, server: &ServerName, boot: &BootId) {
         let text = format!(
-            "TSK-1793: a clone of {server} was refused: the machine with boot id {boot} asks for its place while \
+            "TSK-1793: a clone of {server} was refused: the machine with boot id {boot} asks to replace it while \
              {server} still renews its lease"
         );
         self.context.tell("clone-refused", format!("server/{server}"), text);

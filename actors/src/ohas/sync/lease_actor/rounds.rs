@@ -1,4 +1,5 @@
-//! The leader's rounds (R1): by Raft, or as roll calls, as the core's [`roll`](tasuki_core::membership::lease::roll) says.
+//! The leader's quorum rounds (R1): through Raft, or as the core's lighter [quorum
+//! check](tasuki_core::membership::lease::roll).
 
 use std::{sync::atomic::Ordering, time::Duration};
 
@@ -25,7 +26,7 @@ use crate::ohas::{
 };
 
 impl State {
-    /// R1: asks the voters whether they still follow; the answer counts from this sending.
+    /// R1: asks the voters whether they still follow. The confirmation counts from the time of sending.
     pub(super) fn round(&mut self, me: &ActorRef<LeaseMsg>) {
         let raft = self.context.raft.borrow().clone();
         if let Some(raft) = &raft {
@@ -34,7 +35,7 @@ impl State {
         let Some(raft) = raft.filter(|raft| raft.seems_leader()) else {
             if self.grantor.term().is_some() {
                 self.lead(me, GrantorEvent::Deposed);
-                self.context.tell("deposed", "cluster", "leads the cluster no more");
+                self.context.tell("deposed", "cluster", "no longer leads the cluster");
             }
             return;
         };
@@ -42,8 +43,8 @@ impl State {
         if self.grantor.term().is_some() && !self.beats.is_multiple_of(BEATS_A_ROUND.into()) {
             return;
         }
-        // A round keeps the others from electing somebody else, as a beat of Raft does. Who keeps still
-        // leaves them the time for it between two.
+        // A round suppresses elections, as a Raft heartbeat does. A leader that hears too few voters leaves
+        // time for an election between two rounds.
         let still = self.context.still.load(Ordering::Relaxed);
         let pause =
             if still { self.timing.silence() + self.timing.election_step() * 2 } else { Duration::ZERO };
@@ -53,7 +54,8 @@ impl State {
         }
     }
 
-    /// The round that is due, if it could be a roll call. Witnesses go by Raft's timers, and have to hear Raft.
+    /// The due round as a quorum check, if possible. Not with a voting witness, which uses Raft's timers and
+    /// so needs Raft traffic.
     fn roll_call(&self, raft: &RaftNode) -> Option<RollEvent> {
         let term = self.grantor.term().filter(|_| self.sparing)?;
         let (log, others) = raft.stands_still()?;
@@ -105,7 +107,7 @@ impl State {
         });
     }
 
-    /// A quorum has answered the round that was sent then.
+    /// A quorum has acknowledged the round sent at `sent`.
     pub(super) fn confirmed(&mut self, me: &ActorRef<LeaseMsg>, sent: Timestamp, term: Term) {
         // R3: the first answered round of a term proves that an entry of it is applied.
         if self.grantor.term() != Some(term) {
@@ -114,7 +116,7 @@ impl State {
             self.knob = Knob::new(self.context.ports.clock.now());
             self.ask_for_the_youngest(me, term);
             self.context.tell("leading", "cluster", format!("leads the cluster in term {term}"));
-            // Nothing is granted before the next round, and all leases are running out.
+            // Start the next round at once: nothing is granted before it, and all leases are running out.
             self.beats = u64::from(BEATS_A_ROUND) - 1;
             self.round(me);
         } else {
@@ -128,7 +130,7 @@ impl State {
         }
     }
 
-    /// R2a: the voters know how long the leases of leaders before this one can last.
+    /// R2a: asks the voters how long the leases of earlier leaders can last.
     fn ask_for_the_youngest(&self, me: &ActorRef<LeaseMsg>, term: Term) {
         let (context, me, limit) = (self.context.clone(), me.clone(), self.timing.lease);
         tokio::spawn(async move {

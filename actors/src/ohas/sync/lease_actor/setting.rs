@@ -1,4 +1,4 @@
-//! The knob that sets itself, as the core's [`knob`] says: only who leads looks.
+//! Adapts the failure detection timeout on the leader, following the core's [`knob`].
 
 use tasuki_core::{
     membership::knob::{self, Setting},
@@ -9,7 +9,7 @@ use super::State;
 use crate::propose::propose;
 
 impl State {
-    /// Sets the knob anew, where that is the cluster's to do and it is time.
+    /// Proposes a new `detect` if it is automatic and a change is due.
     pub(super) fn set_knob(&mut self) {
         let now = self.context.ports.clock.now();
         if let Some(late) = self.grantor.latest() {
@@ -28,7 +28,7 @@ impl State {
             let author = Author::Leader(context.me().clone());
             match propose(&context, author, command, None, Vec::new()).await {
                 Ok(_) => context.tell("detect", "cluster", text),
-                Err(error) => tracing::debug!(%error, "`detect` stays as it is"),
+                Err(error) => tracing::debug!(%error, "cannot change `detect`"),
             }
         });
     }

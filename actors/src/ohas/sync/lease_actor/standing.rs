@@ -1,4 +1,4 @@
-//! When this server stands for election, as the core's [`election`](tasuki_core::membership::election) says.
+//! Triggers this server's elections, following the core's [`election`](tasuki_core::membership::election).
 
 use std::collections::BTreeSet;
 
@@ -12,8 +12,8 @@ use super::{LeaseMsg, State};
 use crate::{context::Context, ohas::registry::raft_node::RaftNode};
 
 impl State {
-    /// Stands for election if this server's turn has come, and looks again at that moment if that is before the
-    /// next beat.
+    /// Stands for election if it is this server's turn, or sets a timer if the turn comes before the next
+    /// tick.
     pub(super) fn may_stand(&self, raft: &RaftNode, me: &ActorRef<LeaseMsg>) {
         if raft.is_led() || raft.seems_leader() {
             return;
@@ -40,7 +40,7 @@ fn electorate(context: &Context, raft: &RaftNode) -> Electorate {
     Electorate {
         me: context.options.raft_id,
         configs: raft.voters().map(|voters| voters.configs).unwrap_or_default(),
-        // One without a path to it is not missed.
+        // A peer with no path to this server does not count as silent.
         silent: named(&|name| {
             view.peers.get(name).is_some_and(|peer| !peer.paths.is_empty() && peer.is_silent())
         }),
