@@ -1,6 +1,6 @@
-//! The cluster's own names over DNS: an address that floats stays with its group, and has a name that clients know.
+//! An authoritative DNS server for the cluster's names, which resolve to the groups' floating IP addresses.
 //!
-//! Every server is told the same, and the one that has the address answers.
+//! Every server has the same setting, and the one that holds the service's address answers.
 
 mod link;
 mod settings;
@@ -36,24 +36,23 @@ use self::{
 };
 use crate::edge::grpc::{ServeError, bind_tcp};
 
-/// For so many seconds an answer may be remembered: also one that says that there is nothing, so that a new group is
-/// found soon.
+/// The TTL in seconds. It also applies to negative answers, so that a new group is found soon.
 const LIVES: u32 = 10;
-/// So many may ask over TCP at a time.
+/// The limit on concurrent TCP connections.
 const GUESTS: usize = 64;
-/// Whoever asks over TCP says something within this time.
+/// The timeout for each query over TCP.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// Between two tries where something failed.
+/// The retry interval after a failure.
 const AGAIN: Duration = Duration::from_secs(5);
 
-/// Answers for the cluster's names, where this server is told to, until `shutdown` says so.
+/// Starts the DNS server if it is enabled on this server, and runs it until `shutdown`.
 pub fn begin(registry: &watch::Receiver<Arc<State>>, faces: &Handle, shutdown: &CancellationToken) {
     let settings = match NameSettings::of_this_server() {
         Ok(Some(settings)) => settings,
         Ok(None) => return,
-        // Its users wait for who corrects it; what runs here does not.
+        // An invalid setting disables DNS, but must not stop the services.
         Err(why) => {
-            tracing::error!("{why}; nobody answers for the cluster's names here");
+            tracing::error!("{why}; the DNS server is disabled on this server");
             return;
         }
     };
@@ -61,7 +60,7 @@ pub fn begin(registry: &watch::Receiver<Arc<State>>, faces: &Handle, shutdown: &
     drop(faces.spawn(async move { shutdown.run_until_cancelled(serving).await }));
 }
 
-/// Answers at all of these addresses, until it is dropped.
+/// Serves on all configured addresses until dropped.
 pub async fn serve(settings: NameSettings, registry: watch::Receiver<Arc<State>>) {
     let names =
         Names { zone: Arc::new(settings.zone.clone()), registry: registry.clone(), turn: Arc::default() };
@@ -75,20 +74,20 @@ pub async fn serve(settings: NameSettings, registry: watch::Receiver<Arc<State>>
         .await;
 }
 
-/// At one address, which this server need not have yet. A port in use is a line in the log, and tried again.
+/// Serves on one address, which this server need not have yet. A failure is logged once and retried.
 async fn serve_at(at: SocketAddr, over_udp: bool, names: Names) {
     let mut said = false;
     loop {
         let ended = if over_udp { datagrams(at, &names).await } else { streams(at, &names).await };
         if let (Err(error), false) = (ended, said) {
-            tracing::error!("the cluster's names are not answered at {at}: {error}");
+            tracing::error!("cannot serve DNS on {at}: {error}");
             said = true;
         }
         sleep(AGAIN).await;
     }
 }
 
-/// Answers questions.
+/// Answers queries.
 #[derive(Clone)]
 struct Names {
     zone: Arc<Zone>,
@@ -97,7 +96,7 @@ struct Names {
 }
 
 impl Names {
-    /// What goes back; `None` when nothing does.
+    /// The response; `None` if there is to be none.
     fn answer(&self, message: &[u8], over_udp: bool) -> Option<Vec<u8>> {
         match read(message) {
             Asked::Nothing => None,
@@ -130,7 +129,7 @@ async fn datagrams(at: SocketAddr, names: &Names) -> io::Result<()> {
     let socket = bind_udp(at)?;
     let mut message = [0; 1500];
     loop {
-        // An answer that could not be delivered is told here too, and is nobody's matter.
+        // Delivery errors of earlier responses also show up here. Ignore them.
         let Ok((length, from)) = socket.recv_from(&mut message).await else { continue };
         if let Some(answer) = names.answer(&message[..length], true) {
             let _who_asks_asks_again = socket.send_to(&answer, from).await;
@@ -164,7 +163,7 @@ async fn accept(listener: &TcpListener, names: &Names, places: &Arc<Semaphore>) 
     }
 }
 
-/// Questions one after the other, each behind its length.
+/// Serves length-prefixed queries in sequence.
 async fn talk(mut stream: TcpStream, names: &Names) -> io::Result<()> {
     loop {
         let asked = async {

@@ -1,4 +1,4 @@
-//! Whether this server answers for the cluster's names, and where. It is off until somebody asks for it.
+//! The settings of this server's DNS server, which is off by default.
 
 use std::{
     env,
@@ -7,28 +7,27 @@ use std::{
 
 use super::zone::Zone;
 
-/// How this server is told, in `/etc/default/tasuki` for example.
+/// Enables the DNS server. Set in `/etc/default/tasuki`, for example.
 pub const VARIABLE: &str = "TASUKI_DNS";
-/// Where name servers listen.
 const PORT: u16 = 53;
-/// The word for names in `.local` too.
+/// The keyword that also publishes the names in `.local`.
 const MULTICAST: &str = "mdns";
 
-/// What this server answers, and where.
+/// The zone and the endpoints.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NameSettings {
     pub(super) zone: Zone,
-    /// At the zone's addresses.
+    /// The port on the zone's addresses.
     pub(super) port: u16,
-    /// The names are told on the link too, in `.local`.
+    /// Also publish the names with multicast DNS, in `.local`.
     pub(super) on_the_link: bool,
 }
 
 impl NameSettings {
-    /// As this process was told; `None` where it is off.
+    /// Reads the settings from the environment; `None` if DNS is off.
     ///
     /// # Errors
-    /// When a part of it means nothing, or something is missing.
+    /// When a part is invalid or missing.
     pub fn of_this_server() -> Result<Option<Self>, String> {
         match env::var(VARIABLE) {
             Ok(text) => Self::parse(&text),
@@ -42,7 +41,7 @@ impl NameSettings {
         self.zone.at.iter().map(|address| SocketAddr::new(*address, self.port))
     }
 
-    /// As it stands in the variable.
+    /// Parses the variable's value.
     ///
     /// # Errors
     /// As for [`NameSettings::of_this_server`].
@@ -57,27 +56,27 @@ impl NameSettings {
             if let Ok(address) = part.parse::<IpAddr>() {
                 if address.is_unspecified() {
                     return Err(wrong(&format!(
-                        "{part} is every address, where other name servers listen too"
+                        "{part} is the wildcard address, where other name servers listen too"
                     )));
                 }
                 settings.zone.at.push(address);
             } else if part.bytes().all(|byte| byte.is_ascii_digit()) {
                 let port = part.parse().ok().filter(|port| *port > 0);
-                settings.port = port.ok_or_else(|| wrong(&format!("{part} is no port")))?;
+                settings.port = port.ok_or_else(|| wrong(&format!("{part} is not a port")))?;
             } else if part == MULTICAST {
                 settings.on_the_link = true;
             } else if !settings.zone.labels.is_empty() {
                 return Err(wrong(&format!("{part:?} is one name too many")));
             } else {
                 settings.zone.labels =
-                    labels(part).ok_or_else(|| wrong(&format!("{part:?} is no name of DNS")))?;
+                    labels(part).ok_or_else(|| wrong(&format!("{part:?} is not a DNS name")))?;
             }
         }
         if settings.zone.labels.is_empty() {
-            return Err(wrong("the name is missing under which the cluster's names are to be"));
+            return Err(wrong("the name is missing for the cluster's zone"));
         }
         if settings.zone.at.is_empty() {
-            return Err(wrong("the address is missing at which to answer"));
+            return Err(wrong("the address is missing for the DNS server"));
         }
         Ok(Some(settings))
     }
@@ -94,7 +93,7 @@ fn labels(name: &str) -> Option<Vec<String>> {
 
 fn wrong(why: &str) -> String {
     format!(
-        "{VARIABLE}: {why}; write a subdomain and the address that answers for it, which may float: \
+        "{VARIABLE}: {why}; write a subdomain and the address that answers for it, which may be a floating IP address: \
          `ha.example.com 192.0.2.53`"
     )
 }
@@ -117,11 +116,11 @@ mod tests {
             ("on", "the address is missing"),
             ("192.0.2.53", "the name is missing"),
             ("mdns 192.0.2.53", "the name is missing"),
-            ("ha.example.com 0.0.0.0", "is every address"),
-            ("ha.example.com ::", "is every address"),
+            ("ha.example.com 0.0.0.0", "is the wildcard address"),
+            ("ha.example.com ::", "is the wildcard address"),
             ("ha.example.com other.example.com 192.0.2.53", "one name too many"),
-            ("ha..com 192.0.2.53", "is no name"),
-            ("ha.example.com 192.0.2.53 0", "is no port"),
+            ("ha..com 192.0.2.53", "is not a DNS name"),
+            ("ha.example.com 192.0.2.53 0", "is not a port"),
             ("ha.example.com 192.0.2.53:53", "one name too many"),
         ] {
             let why = NameSettings::parse(wrong).unwrap_err();

@@ -1,93 +1,89 @@
-//! Questions and answers as DNS has them on the wire (RFC 1035, RFC 6891): as much of them as a name server needs that
-//! knows addresses and nothing else.
+//! The DNS wire format (RFC 1035, RFC 6891), as far as a server for address records needs it.
 
 use std::net::IpAddr;
 
-/// The longest answer over UDP to whoever says nothing of it.
+/// The UDP response limit without EDNS.
 const PLAIN: usize = 512;
-/// The longest that is sent over UDP at all: what passes every line in one piece.
+/// The UDP response limit with EDNS, which avoids fragmentation.
 const LONGEST: usize = 1232;
 const HEAD: usize = 12;
 
-/// Kinds of records.
+/// Record types.
 pub const A: u16 = 1;
 pub const NS: u16 = 2;
 pub const SOA: u16 = 6;
 pub const AAAA: u16 = 28;
 const OPT: u16 = 41;
-/// Whatever there is.
+/// The query type for all records.
 pub const ANY: u16 = 255;
 const INTERNET: u16 = 1;
 
-/// How an answer ends.
+/// The response code (RCODE).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Code {
     Done = 0,
-    /// The question cannot be read.
+    /// FORMERR: the query cannot be parsed.
     Malformed = 1,
-    /// There is no such name.
+    /// NXDOMAIN.
     NoSuchName = 3,
-    /// Only questions are understood.
+    /// NOTIMP: only standard queries are supported.
     NotKnown = 4,
-    /// It is about somebody else's names.
+    /// REFUSED: the name is outside the zone.
     Refused = 5,
 }
 
-/// A question.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Question {
-    /// The first word of the head, by which who asks knows the answer, and the second.
+    /// The query's ID.
     id: [u8; 2],
     flags: u16,
-    /// As it was asked: it comes back letter by letter.
+    /// The question section, which is echoed byte for byte.
     raw: Vec<u8>,
     /// The labels of its name.
     pub labels: Vec<Vec<u8>>,
-    /// Which records.
+    /// The query type.
     pub kind: u16,
-    /// How long an answer over UDP may be.
+    /// The UDP response limit.
     room: usize,
-    /// It is asked in the manner of RFC 6891, and answered so.
+    /// The query uses EDNS (RFC 6891), so the response does too.
     extended: bool,
 }
 
-/// What arrived.
+/// A parsed message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Asked {
-    /// Not a question: answered by nobody, or two servers would talk for ever.
+    /// Not a query. It gets no response, or two servers could loop for ever.
     Nothing,
-    /// A question without a meaning, and what is answered to it.
+    /// An invalid query, with the error response.
     Wrong(Vec<u8>),
-    /// A question.
     Question(Question),
 }
 
-/// What is answered.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Answer {
     pub code: Code,
     /// The addresses, in this order.
     pub addresses: Vec<IpAddr>,
-    /// Where this is answered from.
+    /// The zone's records to include.
     pub authority: Authority,
 }
 
-/// What is said of the names as a whole, and where.
+/// The zone's records in a response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Authority {
-    /// They are not ours.
+    /// None: the name is outside the zone.
     Nobody,
-    /// Nothing: there are addresses.
+    /// None: the response has addresses.
     Unsaid,
-    /// That this server knows them, as an answer.
+    /// The NS record, as the answer.
     Server,
-    /// Since when they are as they are, as an answer.
+    /// The SOA record, as the answer.
     Start(Start),
-    /// The same beside an answer that has nothing else: it says how long that may be remembered.
+    /// The SOA record in the authority section of a negative response, which gives its TTL.
     Beside(Start),
 }
 
-/// The record with which a zone begins.
+/// The zone's SOA record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Start {
     /// How many labels of the question's name come before the zone's.
@@ -109,7 +105,7 @@ impl<'a> Reader<'a> {
         self.take(2).map(|bytes| u16::from_be_bytes([bytes[0], bytes[1]]))
     }
 
-    /// A name in full: nothing comes before a question to which it could point.
+    /// Reads an uncompressed name. Nothing precedes the question that a pointer could refer to.
     fn labels(&mut self) -> Option<Vec<Vec<u8>>> {
         let (mut labels, mut length) = (Vec::new(), 1);
         loop {
@@ -128,7 +124,6 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Reads what arrived.
 #[must_use]
 pub fn read(message: &[u8]) -> Asked {
     let Some((head, rest)) = message.split_at_checked(HEAD) else { return Asked::Nothing };
@@ -173,10 +168,10 @@ pub fn read(message: &[u8]) -> Asked {
     Asked::Question(question)
 }
 
-/// The head of an answer: `counts` of questions, answers, what stands beside them, and the rest.
+/// A response header. `counts` are those of the question, answer, authority and additional sections.
 fn head(id: [u8; 2], asked: u16, code: Code, cut: bool, counts: [u16; 4]) -> Vec<u8> {
     let ours = !matches!(code, Code::Refused | Code::Malformed | Code::NotKnown);
-    // An answer; what was asked and whether more was wished come back.
+    // Set QR, and copy the opcode and RD from the query.
     let flags = 0x8000 | asked & 0x7900 | u16::from(ours) << 10 | u16::from(cut) << 9 | code as u16;
     let mut head = id.to_vec();
     head.extend(flags.to_be_bytes());
@@ -185,7 +180,7 @@ fn head(id: [u8; 2], asked: u16, code: Code, cut: bool, counts: [u16; 4]) -> Vec
 }
 
 impl Question {
-    /// The answer as it goes over the wire; cut off where it is too long for UDP: who asks comes again over TCP.
+    /// Encodes the response. One that is too long for UDP is truncated, so that the client retries over TCP.
     #[must_use]
     pub fn answered(&self, answer: &Answer, lives: u32, over_udp: bool) -> Vec<u8> {
         let whole = self.written(answer, lives, false);
@@ -214,8 +209,8 @@ impl Question {
                     let zone =
                         HEAD + self.labels[..start.before].iter().map(|label| label.len() + 1).sum::<usize>();
                     let mut data = [below("ns", zone), below("hostmaster", zone)].concat();
-                    // For other name servers, which do not copy this one: serial, refresh, retry, expire; and how long
-                    // it is remembered that there is nothing.
+                    // Serial, refresh, retry and expire, although there are no secondaries; then the negative
+                    // TTL.
                     let numbers = [start.serial, 3600, 600, 86_400, lives];
                     data.extend(numbers.into_iter().flat_map(u32::to_be_bytes));
                     record(&mut records, pointer(zone), SOA, lives, &data);
@@ -233,12 +228,12 @@ impl Question {
     }
 }
 
-/// The name that stands at this place of the message.
+/// A compression pointer to the name at this offset.
 fn pointer(at: usize) -> [u8; 2] {
     (0xc000 | at as u16).to_be_bytes()
 }
 
-/// `label`, and behind it the name that stands there.
+/// `label`, followed by a pointer to the name at this offset.
 fn below(label: &str, at: usize) -> Vec<u8> {
     [&[label.len() as u8], label.as_bytes(), &pointer(at)[..]].concat()
 }

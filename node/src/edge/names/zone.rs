@@ -1,4 +1,4 @@
-//! What is answered about the cluster's own names.
+//! Answers DNS queries for the cluster's zone from the registry.
 
 use std::net::IpAddr;
 
@@ -6,18 +6,17 @@ use tasuki_core::{names::addresses, registry::State};
 
 use super::wire::{A, AAAA, ANY, Answer, Authority, Code, NS, Question, SOA, Start};
 
-/// The name under which the cluster's names are, and where they are answered.
+/// The cluster's DNS zone and its server's addresses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Zone {
-    /// Its labels, in small letters.
+    /// Its labels, in lower case.
     pub labels: Vec<String>,
     /// The addresses of this name server.
     pub at: Vec<IpAddr>,
 }
 
 impl Zone {
-    /// The answer to a question. `turn` goes round, so that each of several addresses is the first one in turn: many
-    /// programs try no other.
+    /// Answers a query. `turn` rotates the addresses (round robin), because many clients try only the first.
     #[must_use]
     pub fn answer(&self, registry: &State, question: &Question, turn: usize) -> Answer {
         let nothing = |code, authority| Answer { code, addresses: Vec::new(), authority };
@@ -40,7 +39,7 @@ impl Zone {
                 .and_then(|name| addresses(registry, &name))
                 .map(|found| found.into_iter().collect()),
         };
-        // A name is remembered as missing for as long as one that is there.
+        // Negative answers have the same TTL as positive ones.
         let Some(mut found) = found else { return nothing(Code::NoSuchName, Authority::Beside(start)) };
         found.retain(|address| match question.kind {
             A => address.is_ipv4(),
@@ -48,7 +47,7 @@ impl Zone {
             kind => kind == ANY,
         });
         if found.is_empty() {
-            // Not "no such name", or whoever asks for both kinds would believe that for the other one too.
+            // NODATA, not NXDOMAIN, which a client would also apply to the other address family.
             return nothing(Code::Done, Authority::Beside(start));
         }
         let first = turn % found.len();

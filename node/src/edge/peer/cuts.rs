@@ -1,8 +1,8 @@
-//! Paths that are cut on purpose: how `tasuki lab cut` pulls a cable where there is none.
+//! Simulated link failures, for `tasuki lab cut` and tests.
 //!
-//! Only a node that was started with [`CUTS_VARIABLE`] looks at such a file. A line `PEER NETWORK`
-//! cuts this server's path to PEER on NETWORK, both directions: calls get no answer, datagrams
-//! vanish. `*` stands for every peer or network; `#` begins a comment. A missing file cuts nothing.
+//! Only a node that was started with [`CUTS_VARIABLE`] reads the file. A line `PEER NETWORK` cuts this
+//! server's path to PEER on NETWORK in both directions: calls get no reply, and datagrams are dropped. `*`
+//! matches every peer or network, and `#` begins a comment. A missing file cuts nothing.
 
 use std::{
     collections::BTreeMap,
@@ -22,7 +22,7 @@ use tasuki_core::{
 /// The environment variable that names the file.
 pub const CUTS_VARIABLE: &str = "TASUKI_LAB_CUTS";
 
-/// How often the file is looked at, at most.
+/// The minimum interval between checks of the file.
 const LOOK: Duration = Duration::from_millis(10);
 
 /// Which paths are cut. Shared by calls and datagrams.
@@ -35,12 +35,13 @@ pub struct Cuts {
 #[derive(Debug, Default)]
 struct State {
     looked: Option<Instant>,
-    /// Inode, size, seconds and nanoseconds: a file replaced within one tick differs in the first.
+    /// Inode, size and mtime in seconds and nanoseconds. The inode reveals a replacement within one clock
+    /// tick.
     version: Option<(u64, u64, i64, i64)>,
     lines: Vec<(String, String)>,
-    /// Whose address is on which network.
+    /// The network of each heartbeat address.
     networks: BTreeMap<IpAddr, NetworkName>,
-    /// The same by the configuration, for networks that carry no heartbeats.
+    /// The same from the configuration, for networks without heartbeats.
     configured: BTreeMap<IpAddr, NetworkName>,
 }
 
@@ -51,13 +52,13 @@ impl Cuts {
         Arc::new(Self { file: None, state: Mutex::default() })
     }
 
-    /// What the file says, now and whenever it changes.
+    /// Follows the file as it changes.
     #[must_use]
     pub fn from_file(file: PathBuf) -> Arc<Self> {
         Arc::new(Self { file: Some(file), state: Mutex::default() })
     }
 
-    /// As the environment says: nothing, unless [`CUTS_VARIABLE`] names a file.
+    /// Follows the file in [`CUTS_VARIABLE`], if that is set.
     #[must_use]
     pub fn from_environment() -> Arc<Self> {
         match std::env::var_os(CUTS_VARIABLE) {
@@ -66,13 +67,13 @@ impl Cuts {
         }
     }
 
-    /// Whether anything is ever cut here.
+    /// Whether simulated cuts are enabled.
     #[must_use]
     pub fn may_cut(&self) -> bool {
         self.file.is_some()
     }
 
-    /// Which addresses, of peers and of this server, are on which network.
+    /// Sets the network of each address, this server's and its peers'.
     pub fn set_addresses(&self, addresses: impl IntoIterator<Item = (IpAddr, NetworkName)>) {
         if self.file.is_some() {
             self.state.lock().unwrap_or_else(PoisonError::into_inner).networks =
@@ -80,7 +81,7 @@ impl Cuts {
         }
     }
 
-    /// Which addresses of which servers are on which network, as configured.
+    /// Sets the network of each configured address.
     pub fn set_configured(&self, config: &ClusterConfig) {
         if self.file.is_some() {
             let all = config.servers.values().flat_map(|server| &server.addresses);
@@ -116,7 +117,7 @@ impl Cuts {
         if version != state.version {
             state.version = version;
             state.lines = parse(&fs::read_to_string(file).unwrap_or_default());
-            tracing::warn!(file = %file.display(), paths = state.lines.len(), "paths are cut on purpose");
+            tracing::warn!(file = %file.display(), paths = state.lines.len(), "simulated link cuts are in effect");
         }
         state
     }

@@ -1,14 +1,14 @@
-//! The form of a heartbeat datagram, and what makes one worth reading.
+//! The format, authentication and replay protection of heartbeat datagrams.
 //!
 //! ```text
 //! "TSK" 1 | lineage 8 | incarnation 8 | counter 8 | n 1 | sender n | body | HMAC-SHA256 32
 //! ```
 //!
-//! The HMAC also covers the receiver's name and the network, which are not sent: a datagram that
-//! was recorded on one path is nothing on another. Integers are big-endian.
+//! The HMAC also covers the receiver's name and the network, which are not sent, so a datagram recorded on
+//! one path is invalid on another. Integers are big-endian.
 //!
-//! Not kept secret, and not protected against: somebody who records datagrams and plays them to a
-//! server that has just started and has not yet heard anything newer.
+//! Datagrams are not encrypted. Recorded ones can be replayed to a server that has just started and has not
+//! yet received a newer one.
 
 use tasuki_core::ids::{Incarnation, Lineage, NetworkName, ServerName};
 
@@ -19,21 +19,21 @@ const TAG: usize = 32;
 /// Magic, lineage, incarnation, counter, length of the name.
 const HEAD: usize = 4 + 8 + 8 + 8 + 1;
 
-/// The longest body: one Ethernet frame of 9000 bytes holds it with everything around it.
+/// The longest body. With all headers, it fits a 9000-byte Ethernet frame.
 pub(super) const BODY_LIMIT: usize = 8192;
 
-/// Why a datagram is not read.
+/// Why a datagram is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Unread {
-    /// Not one of ours, or cut short.
+    /// Not in this format, or truncated.
     Malformed,
-    /// Of another registry (R24).
+    /// From another cluster ID (R24).
     OtherLineage,
-    /// Not sealed with the cluster's link key, or for another path.
+    /// Not authenticated with the cluster's link key, or meant for another path.
     Forged,
 }
 
-/// A datagram whose seal was right.
+/// A datagram with a valid HMAC.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Opened<'a> {
     pub from: ServerName,
@@ -42,7 +42,7 @@ pub(super) struct Opened<'a> {
     pub body: &'a [u8],
 }
 
-/// Seals and opens datagrams with one cluster's link keys.
+/// Authenticates and verifies datagrams with one cluster's link keys.
 pub(super) struct Seal {
     keys: LinkKeys,
     lineage: [u8; 8],
@@ -86,7 +86,7 @@ impl Seal {
         Some(datagram)
     }
 
-    /// `to` is this server, `path` the network that the datagram came over.
+    /// Verifies a datagram. `to` is this server, and `path` the network on which it arrived.
     pub fn open<'a>(
         &self,
         datagram: &'a [u8],
@@ -122,7 +122,7 @@ impl Seal {
     }
 }
 
-/// Lengths stand behind each name, so that no two contexts look the same.
+/// Each name is followed by its length, which makes the encoding unambiguous.
 fn append_context(datagram: &mut Vec<u8>, to: &ServerName, path: &NetworkName) {
     for name in [to.as_str(), path.as_str()] {
         datagram.extend(name.as_bytes());
@@ -130,8 +130,8 @@ fn append_context(datagram: &mut Vec<u8>, to: &ServerName, path: &NetworkName) {
     }
 }
 
-/// Which counters of one sender, on one path, have been read. Late ones are still welcome once,
-/// if not later than 64; an older incarnation is not.
+/// The replay window for one sender on one path. It accepts each of the last 64 counters once, and rejects
+/// older incarnations.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct ReplayWindow {
     incarnation: Incarnation,
@@ -141,7 +141,7 @@ pub(super) struct ReplayWindow {
 }
 
 impl ReplayWindow {
-    /// Whether this one is new, and remembers it.
+    /// Records a counter, and returns whether it is new.
     pub fn accept(&mut self, incarnation: Incarnation, counter: u64) -> bool {
         if incarnation < self.incarnation {
             return false;
@@ -195,7 +195,7 @@ mod tests {
 
     #[test]
     fn r24_a_datagram_of_another_lineage_is_refused() {
-        // Even with the right key: a forced recovery makes a new lineage, not a new key.
+        // Even with the right key: the cluster ID is checked independently.
         let datagram = sample(b"hello");
         let opened = seal("l2").open(&datagram, &"lala".into(), &"public".into());
         assert_eq!(opened, Err(Unread::OtherLineage));

@@ -1,5 +1,5 @@
-//! The port `LinkSocket` over every kind of path: datagrams on networks, and beside them serial lines
-//! and shared disks. A path is found by its name.
+//! Implements the port `LinkSocket` for every kind of path: networks, serial lines and shared disks. Paths
+//! are identified by name.
 
 use std::{
     collections::BTreeMap,
@@ -57,7 +57,7 @@ impl HeartbeatPaths {
         paths
     }
 
-    /// The configuration has changed: paths that stay are left alone.
+    /// Applies a new configuration. Unchanged paths are not disturbed.
     pub fn configure(&self, config: &ClusterConfig) {
         self.lan.set_ports(config.own_ports());
         self.lan.set_port(config.settings.heartbeat_port);
@@ -65,7 +65,7 @@ impl HeartbeatPaths {
         self.configure_aside(config);
     }
 
-    /// What has become of datagrams on networks, and beside them.
+    /// Datagram counters for the networks, and for the out-of-band paths.
     #[must_use]
     pub fn counts(&self) -> (LinkCounts, LinkCounts) {
         (self.lan.counts(), self.aside.counts())
@@ -74,7 +74,7 @@ impl HeartbeatPaths {
     fn configure_aside(&self, config: &ClusterConfig) {
         let servers = || config.servers.iter().filter(|(_, server)| server.role == Role::Server);
         self.aside.set_numbers(servers().map(|(name, server)| (name.clone(), server.number)).collect());
-        // A witness has no cable but its network's.
+        // A witness has only network paths.
         let takes_part = servers().any(|(name, _)| *name == self.server);
         let wanted: BTreeMap<NetworkName, &HeartbeatPath> = config
             .settings

@@ -1,8 +1,8 @@
-//! The port `LinkSocket` over UDP: one socket on each network, bound to this server's address
-//! there and to the heartbeat port.
+//! Implements the port `LinkSocket` over UDP, with one socket on each network, bound to this server's address
+//! and the heartbeat port.
 //!
-//! A network that is missing, cut or full is normal: sending loses the datagram and counts it,
-//! binding is tried again until it works, receiving goes on when the network is back.
+//! A missing, cut or congested network is not an error: a failed send is counted as a lost datagram, binding
+//! is retried indefinitely, and receiving resumes when the network returns.
 
 use std::{
     collections::BTreeMap,
@@ -35,20 +35,20 @@ use super::{
 };
 use crate::identity::Identity;
 
-/// Datagrams that wait for the actors. More would be old news: what comes then is dropped.
+/// The queue to the actors. Further datagrams are dropped, since they would be stale.
 const QUEUE: usize = 1024;
 /// How long to wait before binding is tried again.
 const BIND_AGAIN: Duration = Duration::from_millis(250);
 /// How long to wait after receiving failed, so that a lasting error does not spin.
 const RECEIVE_AGAIN: Duration = Duration::from_millis(50);
-/// How often a second cluster on the network is worth a line in the log.
+/// The minimum interval between log lines about a foreign cluster.
 const COMPLAIN: Duration = Duration::from_secs(60);
-/// DSCP CS6, network control: switches that look at it let heartbeats pass first.
+/// DSCP CS6 (network control), so that switches can prioritise heartbeats.
 const TRAFFIC_CLASS: u32 = 0xc0;
 
 macro_rules! counts {
     ($($(#[$doc:meta])* $name:ident,)*) => {
-        /// What has become of datagrams since the node started.
+        /// Datagram counters since the node started.
         #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
         pub struct LinkCounts { $($(#[$doc])* pub $name: u64,)* }
 
@@ -64,19 +64,19 @@ macro_rules! counts {
 }
 
 counts! {
-    /// Given to the network.
+    /// Sent to the network.
     sent,
-    /// Not sent: no such path, socket not bound, network down, disk not to be used, queue full.
+    /// Not sent: no such path, socket not bound, network down, disk unusable, or queue full.
     not_sent,
     /// Handed to the actors.
     received,
-    /// Not in our form, or cut short.
+    /// Not in this format, or truncated.
     malformed,
     /// Of a second cluster on the same network (R24).
     other_lineage,
-    /// With a wrong seal.
+    /// With an invalid HMAC.
     forged,
-    /// Read before, or older than this sender's present incarnation.
+    /// A duplicate, or from an earlier incarnation of the sender.
     replayed,
     /// From an address that is not the sender's on that network.
     wrong_source,
@@ -95,7 +95,7 @@ pub struct UdpLinks {
     shared: Arc<Shared>,
     incoming: Mutex<Option<mpsc::Receiver<Datagram>>>,
     tasks: Mutex<BTreeMap<NetworkName, (IpAddr, AbortHandle)>>,
-    /// Where it was made: sockets that come later are served there too.
+    /// The runtime on which this was created. Later sockets run there too.
     runtime: Handle,
 }
 
@@ -103,7 +103,7 @@ struct Shared {
     server: ServerName,
     incarnation: Incarnation,
     port: AtomicU16,
-    /// Ports of those that have one of their own: witnesses.
+    /// The members that have their own port: witnesses.
     ports: RwLock<BTreeMap<ServerName, u16>>,
     seal: Seal,
     cuts: Arc<Cuts>,
@@ -115,7 +115,7 @@ struct Shared {
     queue: mpsc::Sender<Datagram>,
 }
 
-/// What is remembered of one peer on one path.
+/// The state of one peer on one path.
 struct PeerPath {
     address: IpAddr,
     /// The number of the next datagram to it.
@@ -143,7 +143,7 @@ impl UdpLinks {
         Self::with_ports(identity, incarnation, own, port, BTreeMap::new(), cuts)
     }
 
-    /// The same, with members that use another port: one machine may be a witness of several
+    /// Like [`Self::new`], with members that use other ports: one machine may be a witness for several
     /// clusters.
     #[must_use]
     pub fn with_ports(
@@ -179,7 +179,7 @@ impl UdpLinks {
         links
     }
 
-    /// This server's addresses, after a configuration change. Sockets that stay are left alone.
+    /// Sets this server's addresses. Unchanged sockets stay open.
     pub fn set_own(&self, own: BTreeMap<NetworkName, IpAddr>) {
         let mut tasks = self.tasks.lock().unwrap_or_else(PoisonError::into_inner);
         tasks.retain(|network, (address, task)| {
@@ -200,7 +200,7 @@ impl UdpLinks {
         self.tell_cuts();
     }
 
-    /// Another heartbeat port: every socket is bound anew, once `set_own` says where.
+    /// Changes the heartbeat port. Closes every socket; the next `set_own` binds them again.
     pub fn set_port(&self, port: u16) {
         if self.shared.port.swap(port, Ordering::Relaxed) == port {
             return;
@@ -212,12 +212,11 @@ impl UdpLinks {
         }
     }
 
-    /// The ports of those that have one of their own, after a configuration change.
+    /// Sets the members that have their own port.
     pub fn set_ports(&self, ports: BTreeMap<ServerName, u16>) {
         *self.shared.ports.write().unwrap_or_else(PoisonError::into_inner) = ports;
     }
 
-    /// What has become of datagrams so far.
     #[must_use]
     pub fn counts(&self) -> LinkCounts {
         self.shared.counters.read()
@@ -229,7 +228,7 @@ impl UdpLinks {
         self.shared.sockets.read().unwrap_or_else(PoisonError::into_inner).keys().cloned().collect()
     }
 
-    /// The way to the actors, for paths beside the networks.
+    /// The queue to the actors, for the out-of-band paths.
     pub(super) fn queue(&self) -> mpsc::Sender<Datagram> {
         self.shared.queue.clone()
     }
@@ -285,8 +284,8 @@ impl LinkSocket for UdpLinks {
 }
 
 impl PeerPath {
-    /// A path that was taken out and put in again must not count from the start, or the peer takes
-    /// everything for old: nanoseconds since the node started are always above what was sent.
+    /// A path that is removed and added again must not restart its counter, or the peer would see replays.
+    /// Nanoseconds since the node started always exceed the counters sent.
     fn new(address: IpAddr, age: Duration) -> Self {
         let next = u64::try_from(age.as_nanos()).unwrap_or(u64::MAX / 2);
         Self { address, next: AtomicU64::new(next), window: Mutex::default() }
@@ -328,13 +327,13 @@ impl Shared {
                     told = true;
                     tracing::warn!(
                         %network, %at, %error,
-                        "the heartbeat socket cannot be bound yet; trying until it can (TSK-1116)"
+                        "the heartbeat socket cannot be bound yet; retrying (TSK-1116)"
                     );
                 }
             }
             tokio::time::sleep(BIND_AGAIN).await;
         };
-        tracing::info!(%network, %at, "heartbeats on this network");
+        tracing::info!(%network, %at, "sending heartbeats on this network");
         let mut buffer = vec![0; 1 << 16];
         loop {
             match ready.async_io(Interest::READABLE, |_| socket.recv_from(&mut buffer)).await {
@@ -347,7 +346,7 @@ impl Shared {
         }
     }
 
-    /// The runtime waits for what comes in only: that there is room again after each sending would wake it as often.
+    /// Registers the socket for readability only. Writability would wake the runtime after every send.
     fn bind(
         &self,
         network: &NetworkName,
@@ -355,7 +354,7 @@ impl Shared {
     ) -> std::io::Result<(Arc<UdpSocket>, AsyncFd<OwnedFd>)> {
         let socket = Socket::new(Domain::for_address(at), Type::DGRAM, Some(Protocol::UDP))?;
         socket.set_nonblocking(true)?;
-        // Good to have, not needed.
+        // Best effort.
         let _ = match at {
             SocketAddr::V4(_) => socket.set_tos_v4(TRAFFIC_CLASS),
             SocketAddr::V6(_) => socket.set_only_v6(true).and_then(|()| socket.set_tclass_v6(TRAFFIC_CLASS)),
@@ -372,7 +371,7 @@ impl Shared {
         self.sockets.write().unwrap_or_else(PoisonError::into_inner).remove(network);
     }
 
-    /// Reads what arrived, or counts why not.
+    /// Verifies and delivers a datagram, or counts the reason for dropping it.
     fn take(&self, network: &NetworkName, source: IpAddr, datagram: &[u8]) {
         let opened = match self.seal.open(datagram, &self.server, network) {
             Ok(opened) => opened,
@@ -402,7 +401,7 @@ impl Shared {
         let arrived =
             Datagram { from: opened.from, path: network.clone(), body: Bytes::copy_from_slice(opened.body) };
         match self.queue.try_reserve() {
-            // Counted before anybody can have it.
+            // Count it before the receiver can see it.
             Ok(place) => {
                 add(&self.counters.received);
                 place.send(arrived);
@@ -411,7 +410,7 @@ impl Shared {
         }
     }
 
-    /// A second cluster on the network, or a server that kept an old registry.
+    /// Warns about a second cluster on the network, or a server that kept an old registry.
     fn complain(&self, network: &NetworkName, source: IpAddr) {
         let mut complained = self.complained.lock().unwrap_or_else(PoisonError::into_inner);
         if complained.is_none_or(|at| at.elapsed() >= COMPLAIN) {

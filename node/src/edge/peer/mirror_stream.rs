@@ -1,12 +1,12 @@
-//! The stream between two copies of a volume: frames both ways over gRPC with mutual TLS, on the mirror
-//! port. What the frames say is the data path's matter.
+//! The replication stream between two replicas of a volume: bidirectional frames over gRPC with mTLS, on the
+//! mirror port. The frames' content is opaque here.
 //!
-//! | module | what |
+//! | module | content |
 //! |---|---|
-//! | [`door`] | who is called: a thread for every connection |
-//! | [`dialer`] | who calls, on the volume's own thread |
-//! | [`socket`] | the connection below TLS |
-//! | [`cut_watch`] | cables that are cut on purpose |
+//! | [`door`] | the listener, with a thread for each connection |
+//! | [`dialer`] | the client, on the volume's own thread |
+//! | [`socket`] | the buffered connection below TLS |
+//! | [`cut_watch`] | simulated link failures |
 
 mod cut_watch;
 mod dialer;
@@ -28,28 +28,28 @@ pub use self::{
 };
 use super::path::words;
 
-/// The largest frame with its wrapping, in bytes: the data path's are at most 1 MiB.
+/// The largest encoded frame, in bytes. The data path's frames are at most 1 MiB.
 const FRAME_LIMIT: usize = 4 << 20;
-/// What may be under way on one stream and on one connection before the other side has read it, in
-/// bytes: more than a fast link holds.
+/// The HTTP/2 flow control window of a stream and of a connection, in bytes. It exceeds a fast link's
+/// bandwidth-delay product.
 const WINDOW: u32 = 32 << 20;
-/// What either side takes in one frame of HTTP/2, in bytes.
+/// The maximum HTTP/2 frame size, in bytes.
 const HTTP2_FRAME: u32 = 1 << 20;
-/// Frames that wait for the connection; beyond, the sender waits.
+/// The send queue's length. A full queue blocks the sender (backpressure).
 const QUEUE: usize = 32;
-/// How patient streams are.
+/// The timeouts of replication streams.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StreamSettings {
     /// For a connection, and again for its TLS handshake.
     pub connect: Duration,
-    /// Between two signs of life.
+    /// The keepalive interval.
     pub beat: Duration,
-    /// How long the answer to one may take; after both together a cut cable is noticed.
+    /// The keepalive timeout. A link failure is detected after `beat + silence`.
     pub silence: Duration,
 }
 
 impl StreamSettings {
-    /// What fits to the cluster's times: a cut cable is noticed as fast as a lost server.
+    /// Derives the timeouts, so that a link failure is detected as fast as a lost server.
     #[must_use]
     pub fn from_timing(timing: &Timing) -> Self {
         Self {
@@ -67,20 +67,20 @@ pub struct FrameSink {
 }
 
 enum Way {
-    /// From the caller.
+    /// On the client.
     There(mpsc::Sender<MirrorFrame>),
-    /// From the one that was called.
+    /// On the listener.
     Back(mpsc::Sender<Result<MirrorFrame, Status>>),
 }
 
 impl FrameSink {
-    /// Hands a frame to the connection; waits while too many are under way.
+    /// Queues a frame; waits while the queue is full.
     ///
     /// # Errors
     /// When the stream has ended.
     pub async fn send(&self, header: Bytes, data: Bytes) -> io::Result<()> {
         if self.watch.is_cut() {
-            // A cut cable swallows what is sent; the receiving half ends the stream when it notices.
+            // A simulated cut drops the frame. The receiving half ends the stream when it detects the cut.
             return Ok(());
         }
         let frame = MirrorFrame { header, data, ..MirrorFrame::default() };
@@ -99,21 +99,20 @@ pub struct FrameSource {
 }
 
 impl FrameSource {
-    /// The next frame: header and data. `None` when the other side has ended the stream in order.
-    /// May be given up and called again.
+    /// The next frame's header and data; `None` after a clean close by the peer. Cancel-safe.
     ///
     /// # Errors
     /// When the connection broke, or was silent for too long.
     pub async fn next(&mut self) -> io::Result<Option<(Bytes, Bytes)>> {
         let frame = tokio::select! { biased;
-            () = self.watch.noticed() => return Err(io::Error::new(io::ErrorKind::TimedOut, "no sign of life")),
+            () = self.watch.noticed() => return Err(io::Error::new(io::ErrorKind::TimedOut, "keepalive timed out")),
             frame = self.frames.message() => frame,
         };
         match frame {
-            // Sent before the cable was cut and not read before: it is lost in the cable.
+            // A frame that was unread at the time of the cut counts as lost.
             Ok(Some(_)) if self.watch.is_cut() => {
                 self.watch.noticed().await;
-                Err(io::Error::new(io::ErrorKind::TimedOut, "no sign of life"))
+                Err(io::Error::new(io::ErrorKind::TimedOut, "keepalive timed out"))
             }
             Ok(Some(frame)) => Ok(Some((frame.header, frame.data))),
             Ok(None) => Ok(None),

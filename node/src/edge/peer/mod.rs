@@ -1,12 +1,12 @@
-//! The calls and heartbeats between servers: the ports `PeerTransport` and `LinkSocket` made real.
+//! Calls and heartbeats between servers: the implementations of the ports `PeerTransport` and `LinkSocket`.
 //!
 //! ```text
-//!            calls (gRPC, mutual TLS)                    heartbeats (UDP, HMAC)
-//!   transport.rs ── every LAN path, hedged          link_socket.rs ── one socket a network
+//!            calls (gRPC, mTLS)                          heartbeats (UDP, HMAC)
+//!   transport.rs ── hedged over every LAN path      link_socket.rs ── one socket for each network
 //!        │                                               │
-//!   server.rs ───── who calls? which lineage?       datagram.rs ───── sealed, never replayed
+//!   server.rs ───── checks caller and cluster ID    datagram.rs ───── HMAC, replay protection
 //!        │                                          aside/ ────────── serial lines, disks: evidence only
-//!        └──────────────┬── cuts.rs: paths cut on purpose ┘
+//!        └──────────────┬── cuts.rs: simulated link cuts ┘
 //! ```
 
 mod aside;
@@ -29,8 +29,7 @@ pub use self::{
     transport::{GrpcPeers, PeerSettings},
 };
 
-/// The largest message of a unary call, in bytes. Raft batches stay far below it; what is larger
-/// is a mistake or an attack.
+/// The largest message of a unary call, in bytes. Raft batches stay far below it.
 const MESSAGE_LIMIT: usize = 32 << 20;
 
 #[cfg(test)]

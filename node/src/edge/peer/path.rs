@@ -1,4 +1,4 @@
-//! One path to one peer: its connections, and whether it has been answering.
+//! One network path to one peer: its connections and its health.
 
 use std::{
     error::Error,
@@ -20,28 +20,28 @@ use tonic::{Code, Request, Status, transport::Channel};
 use super::{Cuts, MESSAGE_LIMIT, PeerSettings};
 use crate::identity::{Identity, explain_tls};
 
-/// The peer drops a call that nobody waits for any more; this much later, so that it is the caller's
-/// own clock that ends a call, and with the right error.
+/// Added to the deadline that is sent to the peer, so that the caller's own timeout fires first and gives the
+/// right error.
 pub(super) const GRACE: Duration = Duration::from_millis(100);
 
-/// How a call on one path came out.
+/// The outcome of a call on one path.
 pub(super) enum Outcome {
-    /// The peer answered, be it with an error.
+    /// The peer replied, possibly with an error.
     Answer(Result<Bytes, PeerError>),
-    /// The path did not work: the peer was not asked.
+    /// The path failed before the request was sent.
     Broken(String),
-    /// The connection broke while the peer was asked: it may have heard, and may do it.
+    /// The connection broke during the call, so the peer may have executed it.
     Lost(String),
 }
 
-/// A path. Its connections are made when they are first used, and again when they broke.
+/// A path. It connects lazily, and reconnects after a failure.
 pub(super) struct Path {
     pub peer: ServerName,
     pub address: SocketAddr,
     identity: Identity,
     settings: PeerSettings,
     lines: Mutex<Lines>,
-    /// Where its connections live, whoever calls.
+    /// The runtime of its connections, regardless of the caller's.
     runtime: Handle,
     cuts: Arc<Cuts>,
     lineage: String,
@@ -51,15 +51,15 @@ pub(super) struct Path {
 /// The connections of a path.
 struct Lines {
     calls: PeerClient<Channel>,
-    /// Snapshots have their own, so that no beat waits behind one.
+    /// Snapshots have their own connection, so that they do not delay heartbeats.
     bulk: PeerClient<Channel>,
     since: Instant,
-    /// When others are to take their place: sooner than the peer ends them.
+    /// When to replace them: before the peer's maximum connection age.
     until: Instant,
 }
 
 impl Lines {
-    /// They are made when they are first used.
+    /// Connects lazily.
     fn new(
         peer: &ServerName,
         address: SocketAddr,
@@ -69,7 +69,8 @@ impl Lines {
         let client = |keep_alive| {
             let way = identity.way_to(peer, address, settings.connect);
             let way = way.map_err(|error| PeerError::Unreachable(error.to_string()))?;
-            // While nobody calls, the kernel asks: that wakes neither node. It counts in seconds.
+            // An idle connection uses TCP keepalives, which wake neither node. Their resolution is one
+            // second.
             let idle = Duration::max(keep_alive, Duration::from_secs(1));
             let channel = way
                 .http2_keep_alive_interval(keep_alive)
@@ -94,10 +95,10 @@ impl Lines {
 
 #[derive(Clone, Copy, Default)]
 struct Health {
-    /// Since when it has not answered.
+    /// The time of the last failure, if it has not replied since.
     failed: Option<Instant>,
     probed: Option<Instant>,
-    /// It has answered once.
+    /// It has replied at least once.
     answered: bool,
 }
 
@@ -135,10 +136,10 @@ impl Path {
         self.lines().bulk.clone()
     }
 
-    /// Leaves its connections for newer ones, with this server's present certificate. These stand before anybody has to
-    /// use them, so that no call waits for a handshake.
+    /// Replaces its connections with ones that use this server's current certificate. The new one for calls
+    /// is established first, so that no call waits for a handshake.
     pub fn renew(self: &Arc<Self>) {
-        // Nobody else begins with it meanwhile.
+        // Prevents concurrent renewals.
         self.lines().until = Instant::now() + self.settings.stand;
         let path = self.clone();
         drop(self.runtime.spawn(async move {
@@ -148,7 +149,8 @@ impl Path {
                 path.wait_if_cut().await;
                 lines.calls.clone().ping(request(&path.lineage, Bytes::new())).await
             };
-            // For the connection, its handshake, and an answer. Where there is none, the old ones are no better.
+            // One timeout each for connection, handshake and reply. If the ping fails, the old connections
+            // are no better.
             let _answered = timeout(path.settings.connect * 3, ping).await;
             let mut present = path.lines();
             if present.since < lines.since {
@@ -161,7 +163,7 @@ impl Path {
         self.lines.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// One unary call. May wait for ever: the caller has the clock.
+    /// One unary call. It has no timeout of its own; the caller must apply one.
     pub async fn call(self: &Arc<Self>, method: PeerMethod, body: Bytes, ttl: Duration) -> Outcome {
         self.wait_if_cut().await;
         let mut request = Request::new(request(&self.lineage, body));
@@ -177,7 +179,7 @@ impl Path {
         })
     }
 
-    /// Finds out whether the path works again; at most once per `pause`, and never in anybody's way.
+    /// Pings a failed path in the background, at most once per `pause`.
     pub fn probe(self: &Arc<Self>, pause: Duration) {
         let now = Instant::now();
         {
@@ -234,7 +236,7 @@ impl Path {
         self.cuts.is_cut_at(&self.peer, self.address.ip())
     }
 
-    /// A cut cable says nothing at all.
+    /// A simulated cut never replies.
     async fn wait_if_cut(&self) {
         if self.is_cut() {
             std::future::pending::<()>().await;
@@ -246,11 +248,11 @@ impl Path {
     }
 }
 
-/// Tells what the peer said from what happened on the way.
+/// Distinguishes the peer's errors from transport failures.
 pub(super) fn outcome(result: Result<tonic::Response<PeerReply>, Status>) -> Outcome {
     match result {
         Ok(reply) => Outcome::Answer(Ok(reply.into_inner().body)),
-        // What this side makes of a broken connection has a source; what came over the wire has none.
+        // A local transport error has a source; a status from the peer has none.
         Err(status) if status.source().is_some() && !was_connected(&status) => {
             Outcome::Broken(words(&status))
         }
@@ -278,7 +280,7 @@ fn was_connected(status: &Status) -> bool {
     true
 }
 
-/// The innermost cause is the one that says something.
+/// The innermost cause of an error, which is the informative one.
 pub(super) fn words(error: &(dyn Error + 'static)) -> String {
     if let Some(text) = explain_tls(error) {
         return text;

@@ -1,5 +1,5 @@
-//! The service that peers call. Only a server of the same cluster and lineage gets through to the
-//! actors; everybody else is told why not.
+//! The gRPC service for peers. Only servers with the same cluster ID reach the actors; other callers get an
+//! error with the reason.
 
 use std::sync::Arc;
 
@@ -27,11 +27,10 @@ use crate::{
     identity::{Caller, Identity, IdentityError, is_good, key_of},
 };
 
-/// Snapshots that are received at the same time: a second may begin while a first one, given up
-/// by its sender, still lingers.
+/// Concurrent incoming snapshots. A second may begin while an abandoned one lingers.
 const SNAPSHOTS: usize = 2;
 
-/// Who answers peers.
+/// Handles the calls of peers.
 #[async_trait]
 pub trait PeerHandler: Send + Sync + 'static {
     /// Answers a call of `from`, whose certificate has been checked.
@@ -40,10 +39,11 @@ pub trait PeerHandler: Send + Sync + 'static {
     /// When the body cannot be read or the node cannot answer now.
     async fn serve(&self, from: &ServerName, method: PeerMethod, body: Bytes) -> Result<Bytes, PeerError>;
 
-    /// Whether a server with this key may call so at all. The authority has signed its certificate.
+    /// Checks that a server with this key may make this call. Its certificate's signature is already
+    /// verified.
     ///
     /// # Errors
-    /// When it was taken out, is unknown to a quorum, or that cannot be found out now.
+    /// When it was removed, is unknown to a quorum, or membership cannot be checked now.
     async fn admit(&self, _from: &ServerName, _key: &Fingerprint, _method: PeerMethod) -> Result<(), Status> {
         Ok(())
     }
@@ -55,8 +55,8 @@ impl PeerHandler for NodeHandle {
         self.serve_peer(from, method, body).await
     }
 
-    /// Raft's own calls of a server that this copy of the registry does not know are answered: by them the copy
-    /// becomes as new as it is. What it proposes waits until a quorum has said who is a member.
+    /// Raft calls from a server that this copy of the registry does not know are admitted, because they bring
+    /// the copy up to date. Its proposals require a quorum read of the membership.
     async fn admit(&self, from: &ServerName, key: &Fingerprint, method: PeerMethod) -> Result<(), Status> {
         let judge = |state: &State| {
             is_good(&Caller::Server(from.clone()), key, state).map_err(|error| refuse(&error))
@@ -68,7 +68,7 @@ impl PeerHandler for NodeHandle {
         if method != PeerMethod::Propose {
             return Ok(());
         }
-        // The caller asks again where this was not done.
+        // The caller retries after `unavailable`.
         judge(&*self.read().await.map_err(|error| Status::unavailable(error.to_string()))?)
     }
 }
@@ -103,10 +103,10 @@ pub fn peer_service<H: PeerHandler>(
 }
 
 impl<H: PeerHandler> PeerService<H> {
-    /// Which server calls.
+    /// Authenticates the calling server.
     async fn caller<T>(&self, request: &Request<T>, method: PeerMethod) -> Result<ServerName, Status> {
         let from = self.servers.server(request.extensions())?;
-        // A cable that is cut on purpose lets nothing in either.
+        // A simulated cut also blocks incoming calls.
         if let Some(here) = request.local_addr()
             && self.cuts.is_cut_at(&from, here.ip())
         {
@@ -117,14 +117,13 @@ impl<H: PeerHandler> PeerService<H> {
         Ok(from)
     }
 
-    /// R24: a certificate of the right cluster may still come with an older registry, after a
-    /// forced recovery has begun a new lineage.
+    /// R24: after a forced recovery, a valid certificate may still come with the old cluster ID.
     fn admit(&self, lineage: &str) -> Result<(), Status> {
         if lineage == self.lineage.as_str() {
             return Ok(());
         }
         Err(Status::failed_precondition(format!(
-            "this registry is lineage {}, the call is of lineage {lineage} (TSK-1111)",
+            "this registry has cluster ID {}, but the call has cluster ID {lineage} (TSK-1111)",
             self.lineage
         )))
     }
@@ -149,7 +148,7 @@ impl<H: PeerHandler> PeerService<H> {
     ) -> Result<Response<PeerReply>, Status> {
         match self.handler.serve(from, method, body).await {
             Ok(body) => Ok(Response::new(PeerReply { body, format: Format::default().number() })),
-            // All of these are answers of this server: the path to it works.
+            // These codes mark the error as this server's reply, so the caller knows that the path works.
             Err(PeerError::Refused(why)) => Err(Status::failed_precondition(why)),
             Err(error) => Err(Status::aborted(error.to_string())),
         }

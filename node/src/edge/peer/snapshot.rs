@@ -1,7 +1,7 @@
-//! Snapshots: large bodies, sent and received in pieces.
+//! Sends and receives Raft snapshots in chunks.
 //!
-//! A piece is read only when the connection takes it, so the sender holds the snapshot once and
-//! one piece besides. The receiver holds it once too, and refuses what is larger than it promised.
+//! Chunks are produced as the connection accepts them, so the sender holds the snapshot once, plus one chunk.
+//! The receiver also holds it once, and refuses more than the announced size.
 
 use std::{
     sync::{Arc, Mutex, PoisonError},
@@ -17,7 +17,7 @@ use tonic::{Request, Status};
 
 use super::path::{GRACE, Outcome, Path, outcome};
 
-/// The size of a piece, in bytes: a slow line takes one every few seconds at least.
+/// The chunk size in bytes: small enough for a slow link to carry one every few seconds.
 const PIECE: usize = 16 << 10;
 
 /// The largest snapshot, in bytes: a registry is far smaller.
@@ -51,7 +51,7 @@ pub(super) async fn send(
     Err(PeerError::Unreachable(last_error))
 }
 
-/// When the connection last took a piece; `None` once it has taken all.
+/// When the connection last accepted a chunk; `None` after the last one.
 type Moved = Arc<Mutex<Option<Instant>>>;
 
 fn read(moved: &Moved) -> Option<Instant> {
@@ -69,7 +69,7 @@ async fn send_on(path: &Arc<Path>, body: Bytes, deadline: Instant, stall: Durati
         let seen = read(&moved);
         tokio::select! { biased;
             result = &mut call => return outcome(result),
-            // After the last piece the peer may take its time to install what it got.
+            // After the last chunk, the peer may need time to install the snapshot.
             () = sleep_until(seen.unwrap_or(deadline) + stall), if seen.is_some() => {
                 if read(&moved) == seen {
                     return Outcome::Broken(format!("the snapshot has not moved for {stall:?}"));
@@ -103,7 +103,7 @@ fn pieces(path: Arc<Path>, body: Bytes, moved: Moved) -> impl Stream<Item = Snap
     })
 }
 
-/// Puts a snapshot together. `admit` sees the lineage before anything is kept.
+/// Reassembles a snapshot. `admit` checks the cluster ID before anything is buffered.
 pub(super) async fn receive<S>(
     mut pieces: S,
     admit: impl Fn(&str) -> Result<(), Status>,
@@ -119,7 +119,7 @@ where
             "a snapshot of {total} bytes; the limit is {SNAPSHOT_LIMIT}"
         )));
     }
-    // What is promised is not yet there: memory is taken as the pieces come.
+    // Allocate as chunks arrive, without trusting the announced size.
     let mut body = BytesMut::new();
     let mut next = Some(first);
     while let Some(piece) = next {

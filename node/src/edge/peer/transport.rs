@@ -1,9 +1,8 @@
-//! Calls to peers over every path that works (safety rule R21).
+//! Hedged calls to peers over every working path (R21).
 //!
-//! A call goes out on the best path. When that path fails, or does not answer within the hedge
-//! delay, the call goes out on the next one too, and the first answer counts: all methods are
-//! idempotent. A path that let a call wait is tried last until it answers a ping again; pings run
-//! beside the calls, so a dead path costs one hedge delay once, not at every call.
+//! A call is sent on the best path. If that fails, or gives no reply within the hedge delay, the call is also
+//! sent on the next path, and the first reply wins; all methods are idempotent. A slow path is ranked last
+//! until it answers a background ping, so a dead path costs one hedge delay in all, not one for each call.
 
 use std::{
     collections::HashMap,
@@ -36,33 +35,33 @@ use super::{
 };
 use crate::identity::{Identity, IdentityError, KeyChanges};
 
-/// A slow line takes pieces of a snapshot in bursts, and what it has taken is on its way for seconds.
+/// A slow link accepts snapshot chunks in bursts, which are then in flight for seconds.
 const STALL: Duration = Duration::from_secs(15);
 
-/// Sooner than who is called ends a connection (see `Room::stay`).
+/// Shorter than the listener's maximum connection age, which is an hour.
 const STAND: Duration = Duration::from_secs(50 * 60);
 
-/// How patient the transport is.
+/// The transport's timeouts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerSettings {
     /// After this long without an answer, the next path is tried too.
     pub hedge: Duration,
     /// For a connection, and again for its TLS handshake.
     pub connect: Duration,
-    /// Between two signs of life on a silent connection, and how long to wait for the answer.
+    /// The keepalive interval of an idle connection, and the keepalive timeout.
     pub keep_alive: Duration,
-    /// A snapshot that has not moved for this long is sent again on the next path. Signs of life on its
-    /// connection wait behind it, and have as long.
+    /// A snapshot that makes no progress for this long is resent on the next path. This is also its
+    /// connection's keepalive timeout, since keepalives queue behind it.
     pub stall: Duration,
     /// Between two pings of a path that failed.
     pub probe: Duration,
-    /// A connection that has stood for so long, or up to a tenth longer, is left for a new one. The other side lets it
-    /// stand for longer.
+    /// The age at which a connection is replaced, plus up to a tenth of jitter. The peer allows a greater
+    /// age.
     pub stand: Duration,
 }
 
 impl PeerSettings {
-    /// What fits to the cluster's times.
+    /// Derives the timeouts from the cluster's.
     #[must_use]
     pub fn from_timing(timing: &Timing) -> Self {
         Self {
@@ -77,18 +76,18 @@ impl PeerSettings {
     }
 }
 
-/// The port `PeerTransport` over gRPC with mutual TLS.
+/// Implements the port `PeerTransport` over gRPC with mTLS.
 pub struct GrpcPeers {
     identity: Identity,
     settings: PeerSettings,
     cuts: Arc<Cuts>,
     /// The paths to each server, in the order of the addresses it was last called at.
     peers: Mutex<HashMap<ServerName, Vec<Arc<Path>>>>,
-    /// They are made with the keys of their time.
+    /// Detects key changes, after which connections are renewed.
     keys: Mutex<KeyChanges>,
-    /// Where it was made, and where its connections live, whoever calls first.
+    /// The runtime on which this was created. All connections run there.
     runtime: Handle,
-    /// This server was told that the cluster was recovered without it, and has said so.
+    /// It was already logged that the cluster was recovered without this server.
     given_up: AtomicBool,
 }
 
@@ -99,7 +98,7 @@ impl fmt::Debug for GrpcPeers {
 }
 
 impl GrpcPeers {
-    /// Connects to nobody yet. Needs a tokio runtime.
+    /// Connects lazily. Needs a tokio runtime.
     #[must_use]
     pub fn new(identity: Identity, settings: PeerSettings, cuts: Arc<Cuts>) -> Self {
         let (runtime, given_up) = (Handle::current(), AtomicBool::new(false));
@@ -107,7 +106,8 @@ impl GrpcPeers {
         Self { identity, settings, cuts, peers: Mutex::default(), keys, runtime, given_up }
     }
 
-    /// One that was running when the cluster was recovered hears of it here, and not at its start.
+    /// Logs once that the cluster was recovered without this server. A running node learns it from a refused
+    /// call.
     fn notice(&self, from: &ServerName, why: &str) {
         let given_up = IdentityError::GivenUp(self.identity.server().to_string());
         if why.contains(given_up.code()) && !self.given_up.swap(true, Ordering::Relaxed) {
@@ -115,7 +115,7 @@ impl GrpcPeers {
         }
     }
 
-    /// The addresses of `server` that have let calls wait and not answered since.
+    /// The addresses of `server` whose paths have failed and not replied since.
     #[must_use]
     pub fn silent_addresses(&self, server: &ServerName) -> Vec<IpAddr> {
         let peers = self.peers.lock().unwrap_or_else(PoisonError::into_inner);
@@ -123,8 +123,8 @@ impl GrpcPeers {
         paths.iter().filter(|p| p.failed_at().is_some()).map(|p| p.address.ip()).collect()
     }
 
-    /// All paths to a peer. Where it was before it moved stays the last resort until it has answered
-    /// at a new place: it may not have heard of the change yet.
+    /// All paths to a peer. Its former addresses remain as a fallback until it replies at a new one, because
+    /// it may not have seen the change yet.
     fn paths(&self, to: &PeerAddress) -> Result<Vec<Arc<Path>>, PeerError> {
         let mut peers = self.peers.lock().unwrap_or_else(PoisonError::into_inner);
         if self.keys.lock().unwrap_or_else(PoisonError::into_inner).have_changed() {
@@ -159,7 +159,7 @@ impl GrpcPeers {
         Ok(known.clone())
     }
 
-    /// On several paths, each a hedge delay after the one before; the first answer counts.
+    /// Sends on each path in turn, a hedge delay apart. The first reply wins.
     async fn hedged(
         &self,
         paths: Vec<Arc<Path>>,
@@ -170,7 +170,7 @@ impl GrpcPeers {
         let deadline = Instant::now() + ttl;
         let mut waiting = paths.into_iter().enumerate();
         let mut calls = FuturesUnordered::new();
-        // Sent and neither answered nor broken, in the order of sending.
+        // The pending calls, in the order of sending.
         let mut silent: Vec<(usize, Arc<Path>)> = Vec::new();
         let mut last_error = String::new();
         // A connection broke after the request may have gone over it.
@@ -195,13 +195,13 @@ impl GrpcPeers {
                 Some((number, path, outcome)) = calls.next() => {
                     silent.retain(|(n, _)| *n != number);
                     may_be_done |= matches!(outcome, Outcome::Lost(_));
-                    // The peer may have died with the proposal in its log: what it says on another path
-                    // when it is back does not tell whether that one is done (R13).
+                    // The peer may have crashed with the proposal in its log. A later reply on another path
+                    // would not show whether that was applied (R13).
                     let over = may_be_done && method == PeerMethod::Propose;
                     match outcome {
                         Outcome::Answer(answer) => {
                             path.answered();
-                            // Those that were asked earlier and are still silent are the worse paths.
+                            // Earlier paths that are still pending count as failed.
                             silent.iter().filter(|(n, _)| *n < number).for_each(|(_, p)| p.failed());
                             return answer;
                         }

@@ -1,4 +1,5 @@
-//! Which names are this cluster's on a link, and what is said of them there: a machine without a socket or a clock.
+//! The mDNS state machine for one link: probes, announces and defends the cluster's names. It does no I/O and
+//! reads no clock.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -7,26 +8,26 @@ use std::{
 
 use super::message::{Heard, Name, Question, Record, answer, ask_for, tell};
 
-/// For so many seconds what is told may be remembered.
+/// The TTL in seconds.
 const LIVES: u32 = 120;
-/// The same for who asks as over plain DNS.
+/// The TTL for legacy unicast queries.
 const LIVES_SHORTLY: u32 = 10;
-/// So often it is asked whether somebody has a name already, and how long each time.
+/// The number of probes for a name, and their interval.
 const QUESTIONS: u8 = 3;
 const EACH: Duration = Duration::from_millis(250);
-/// Between the two times that something is told, and between two answers of the same.
+/// The interval between the two announcements, and between multicasts of the same record.
 const BETWEEN: Duration = Duration::from_secs(1);
-/// A name that somebody else has is tried again after so long.
+/// The delay before probing again after a conflict.
 const LATER: Duration = Duration::from_secs(60);
 
-/// Whose a name is.
+/// The ownership of a name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Claim {
-    /// So often it was asked whether somebody has it.
+    /// Probing, with the number of probes sent.
     Asked(u8),
-    /// Ours; so often it was told.
+    /// Owned, with the number of announcements sent.
     Ours(u8),
-    /// Somebody else has it.
+    /// Another host has it.
     Taken,
 }
 
@@ -34,20 +35,20 @@ enum Claim {
 struct Known {
     records: BTreeSet<Record>,
     claim: Claim,
-    /// When something is due with it: since this machine's beginning, as all times here.
+    /// The time of its next action. All times are relative to the state machine's start.
     due: Option<Duration>,
-    /// When everybody was told of it last.
+    /// When it was last multicast.
     told: Option<Duration>,
 }
 
-/// What is to be sent.
+/// An output of the state machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Say {
-    /// To everybody on the link.
+    /// Multicast on the link.
     All(Vec<u8>),
-    /// To who has just asked.
+    /// Unicast to the querier.
     Back(Vec<u8>),
-    /// To people: somebody else on this link has this name.
+    /// Log a name conflict.
     Taken(Name),
 }
 
@@ -56,7 +57,7 @@ pub enum Say {
 pub struct Claims(BTreeMap<Name, Known>);
 
 impl Claims {
-    /// These are the names from now on.
+    /// Replaces the published records.
     pub fn set(&mut self, records: BTreeSet<Record>, now: Duration) -> Vec<Say> {
         let mut names: BTreeMap<Name, BTreeSet<Record>> = BTreeMap::new();
         for record in records {
@@ -65,7 +66,7 @@ impl Claims {
         let mut gone = Vec::new();
         self.0.retain(|name, known| {
             let stays = names.get(name);
-            // What replaces a record that is whole also ends it.
+            // A unique record needs no goodbye, since its replacement flushes caches.
             let ends = |record: &&Record| stays.is_none_or(|new| !record.whole && !new.contains(record));
             if matches!(known.claim, Claim::Ours(_)) {
                 gone.extend(known.records.iter().filter(ends).cloned());
@@ -82,7 +83,7 @@ impl Claims {
                     }
                 }
                 None => {
-                    // A kind of service has many who tell of it.
+                    // Shared records, such as a service type's, need no probing.
                     let is_whole = records.iter().any(|record| record.whole);
                     let claim = if is_whole { Claim::Asked(0) } else { Claim::Ours(0) };
                     self.0.insert(name, Known { records, claim, due: Some(now), told: None });
@@ -98,7 +99,7 @@ impl Claims {
         self.0.values().filter_map(|known| known.due).min()
     }
 
-    /// Says what is due.
+    /// Sends the probes and announcements that are due.
     pub fn on_time(&mut self, now: Duration) -> Vec<Say> {
         let (mut ask, mut told) = (Vec::new(), Vec::new());
         for (name, known) in &mut self.0 {
@@ -128,7 +129,7 @@ impl Claims {
         questions.chain(tell(&told, LIVES).into_iter().map(Say::All)).collect()
     }
 
-    /// Somebody said something; `plainly` as over plain DNS, from a port of his own.
+    /// Handles a received message. `plainly` marks a legacy unicast query, from a port other than 5353.
     pub fn on_heard(&mut self, heard: &Heard, plainly: bool, now: Duration) -> Vec<Say> {
         if heard.tells {
             return self.on_told(heard, now);
@@ -145,7 +146,7 @@ impl Claims {
                 .into_iter()
                 .collect();
         }
-        // Who asks says what he knows, and for how long still.
+        // Known-answer suppression.
         found.retain(|record| {
             !heard.known.iter().any(|(known, lives)| {
                 (&known.kind, &known.data) == (&record.kind, &record.data)
@@ -153,7 +154,7 @@ impl Claims {
                     && *lives >= LIVES / 2
             })
         });
-        // All have just heard it, but who wants to have the name has to hear it in time.
+        // Rate-limit multicasts, except to defend a name against a probe.
         let is_fresh = |known: &Known| known.told.is_some_and(|told| now < told + BETWEEN);
         found.retain(|record| heard.claims || !self.0.get(&record.name).is_some_and(is_fresh));
         for record in &found {
@@ -164,8 +165,8 @@ impl Claims {
         tell(&found.into_iter().collect::<Vec<_>>(), LIVES).into_iter().map(Say::All).collect()
     }
 
-    /// What is told of a name for which it is still being asked is somebody else's, unless it says the same: a server
-    /// of this cluster that still has the address.
+    /// Detects conflicts during probing. Identical records are no conflict: they come from a server of this
+    /// cluster that still has the address.
     fn on_told(&mut self, heard: &Heard, now: Duration) -> Vec<Say> {
         let mut taken = Vec::new();
         for (name, known) in &mut self.0 {
@@ -184,7 +185,7 @@ impl Claims {
         taken
     }
 
-    /// What there is to a question: of a name of ours also that it has nothing of this kind.
+    /// The records for a question, or an NSEC record if an owned name has none of that type.
     fn answers(&self, question: &Question) -> Vec<Record> {
         let ours = self.0.values().filter(|known| matches!(known.claim, Claim::Ours(1..)));
         let Some(known) =
@@ -233,7 +234,7 @@ mod tests {
         Duration::from_millis(ms)
     }
 
-    /// Everything that is due until then.
+    /// Runs the timers until `end`, and returns what was sent.
     fn until(claims: &mut Claims, end: Duration) -> Vec<(Duration, Heard)> {
         let mut said = Vec::new();
         while let Some(due) = claims.due().filter(|due| *due <= end) {

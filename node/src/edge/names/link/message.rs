@@ -1,25 +1,25 @@
-//! Messages of multicast DNS (RFC 6762): several questions at once, and records that both sides know.
+//! The multicast DNS wire format (RFC 6762), with multiple questions and known answers.
 
 use std::net::IpAddr;
 
 use super::super::wire::{A, AAAA, ANY};
 
-/// Kinds of records that only services on a link have.
+/// The record types of DNS service discovery.
 pub const PTR: u16 = 12;
 pub const TXT: u16 = 16;
 pub const SRV: u16 = 33;
-/// Which kinds there are of a name: whoever asks for another one knows at once that there is none.
+/// Lists the types that a name has, as a negative answer for all others.
 const NSEC: u16 = 47;
 const INTERNET: u16 = 1;
-/// In a record: everything else that is known of its name is old. In a question: the answer may come to who asks.
+/// The cache-flush bit in a record, and the unicast-response bit in a question.
 const TOP: u16 = 0x8000;
-/// What passes every link in one piece, with the heads below.
+/// The largest body that avoids fragmentation, with all headers.
 const LONGEST: usize = 1400;
 
-/// A name as it travels: each label behind its length, and an empty one at the end.
+/// A name in wire format: length-prefixed labels, ending with an empty one.
 pub type Name = Vec<u8>;
 
-/// The name with these labels; `None` where one of them is none.
+/// Encodes a name; `None` if a label or the name has an invalid length.
 #[must_use]
 pub fn name(labels: &[&str]) -> Option<Name> {
     let mut name = Name::new();
@@ -31,25 +31,25 @@ pub fn name(labels: &[&str]) -> Option<Name> {
     (name.len() <= 255).then_some(name)
 }
 
-/// Something that is known of a name.
+/// A resource record.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Record {
     pub name: Name,
     pub kind: u16,
-    /// With whole names.
+    /// The record's data, with uncompressed names.
     pub data: Vec<u8>,
-    /// Nobody else has more to say of this name.
+    /// The record is unique, not shared.
     pub whole: bool,
 }
 
 impl Record {
-    /// Of a name that is nobody else's.
+    /// A unique record.
     #[must_use]
     pub fn own(name: &Name, kind: u16, data: Vec<u8>) -> Self {
         Self { name: name.clone(), kind, data, whole: true }
     }
 
-    /// An address of a name that is nobody else's.
+    /// A unique address record.
     #[must_use]
     pub fn address(name: &Name, address: IpAddr) -> Self {
         match address {
@@ -58,10 +58,10 @@ impl Record {
         }
     }
 
-    /// That a name has these kinds, and no others.
+    /// An NSEC record: the name has only these types.
     #[must_use]
     pub fn nothing_else(name: &Name, kinds: impl Iterator<Item = u16>) -> Self {
-        // A bit for each of the first 48 kinds, which are all that are known here.
+        // A bitmap of the first 48 types, which include all that are used here.
         let mut bits = [0_u8; 6];
         for kind in kinds.filter(|kind| *kind < 48) {
             bits[usize::from(kind / 8)] |= 0x80 >> (kind % 8);
@@ -69,7 +69,7 @@ impl Record {
         Self::own(name, NSEC, [&name[..], &[0, 6], &bits].concat())
     }
 
-    /// Whether it is what somebody asks for.
+    /// Whether it answers a question.
     #[must_use]
     pub fn answers(&self, question: &Question) -> bool {
         (question.kind == self.kind || question.kind == ANY) && question.is_of(&self.name)
@@ -86,7 +86,6 @@ impl Record {
     }
 }
 
-/// What somebody asks for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Question {
     pub name: Name,
@@ -94,28 +93,28 @@ pub struct Question {
 }
 
 impl Question {
-    /// Whether it is about this name, whatever the capitals: no length of a label is a letter.
+    /// Compares names ignoring case. That is safe on the wire format, because no length byte is a letter.
     #[must_use]
     pub fn is_of(&self, name: &Name) -> bool {
         self.name.eq_ignore_ascii_case(name)
     }
 }
 
-/// What arrived.
+/// A received message.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Heard {
-    /// What an answer to somebody who is no part of this repeats.
+    /// The ID, which a response to a legacy unicast query repeats.
     pub id: [u8; 2],
-    /// It tells, and does not ask.
+    /// It is a response, not a query.
     pub tells: bool,
     pub questions: Vec<Question>,
-    /// What it tells, or knows already and need not be told, and for how many seconds more.
+    /// The answers, or a query's known answers, with their TTLs.
     pub known: Vec<(Record, u32)>,
-    /// Who asks wants to have the name, and says what he would tell of it.
+    /// It is a probe.
     pub claims: bool,
 }
 
-/// Reads what arrived; `None` when it means nothing.
+/// Parses a message; `None` if it is invalid or unsupported.
 #[must_use]
 pub fn read(message: &[u8]) -> Option<Heard> {
     let mut reader = Reader { message, at: 0 };
@@ -153,7 +152,7 @@ impl<'a> Reader<'a> {
         self.take(2).map(|bytes| u16::from_be_bytes([bytes[0], bytes[1]]))
     }
 
-    /// A name, also one whose end stands elsewhere before it.
+    /// Reads a name, following compression pointers.
     fn name(&mut self) -> Option<Name> {
         let (mut name, mut at, mut behind) = (Name::new(), self.at, None);
         loop {
@@ -171,7 +170,7 @@ impl<'a> Reader<'a> {
                 192.. => {
                     let to = usize::from(length & 63) << 8 | usize::from(*self.message.get(at + 1)?);
                     behind.get_or_insert(at + 2);
-                    // Only back, and a name does not become longer than names are: so this ends.
+                    // Pointers only go backwards and the name's length is bounded, so the loop ends.
                     at = Some(to).filter(|to| *to < at)?;
                 }
                 _ => return None,
@@ -198,7 +197,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Tells everybody on the link, in as many messages as it takes. `lives` seconds; 0 takes it back.
+/// Encodes multicast responses, split as needed. `lives` is the TTL in seconds; 0 is a goodbye.
 #[must_use]
 pub fn tell(records: &[Record], lives: u32) -> Vec<Vec<u8>> {
     let mut messages = Vec::new();
@@ -218,7 +217,7 @@ pub fn tell(records: &[Record], lives: u32) -> Vec<Vec<u8>> {
     messages
 }
 
-/// Asks whether somebody has these names, and says what would be told of them.
+/// Encodes a probe for these names, with the proposed records.
 #[must_use]
 pub fn ask_for(names: &[&Name], records: &[&Record], lives: u32) -> Vec<u8> {
     let mut body = Vec::new();
@@ -230,7 +229,7 @@ pub fn ask_for(names: &[&Name], records: &[&Record], lives: u32) -> Vec<u8> {
     message([0, 0], 0, [names.len() as u16, 0, records.len() as u16], &body)
 }
 
-/// Answers somebody who knows DNS, and nothing of links: he gets his question back, and forgets soon.
+/// Encodes a response to a legacy unicast query, which repeats the questions.
 #[must_use]
 pub fn answer(heard: &Heard, records: &[Record], lives: u32) -> Vec<u8> {
     let mut body = Vec::new();

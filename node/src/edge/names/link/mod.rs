@@ -1,8 +1,8 @@
-//! The same names for a link without a name server: `orders-webshop.local`, over multicast DNS (RFC 6762), and the
-//! cluster's name server as a service that is found there (RFC 6763).
+//! Publishes the cluster's names with multicast DNS (RFC 6762), such as `orders-webshop.local`, for links
+//! without a name server. Also advertises the cluster's name server with DNS service discovery (RFC 6763).
 //!
-//! Whoever has the service's address tells. All servers would say the same, so nothing is taken back when it goes on
-//! to another one: what others remember stays true.
+//! The server that holds the service's address responds. All servers publish the same records, so a failover
+//! sends no goodbyes, and cached records stay valid.
 
 mod claims;
 mod message;
@@ -34,27 +34,27 @@ use self::{
 };
 use super::{AGAIN, settings::NameSettings, zone::Zone};
 
-/// Where everybody on a link listens.
+/// The mDNS multicast group.
 const EVERYBODY: Ipv4Addr = Ipv4Addr::new(224, 0, 0, 251);
 const EVERYBODY_V6: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 0xfb);
 const PORT: u16 = 5353;
-/// Between two looks at which addresses this server has.
+/// The interval for polling this server's addresses.
 const LOOK: Duration = Duration::from_secs(1);
-/// Name servers as a kind of service.
+/// The service type of name servers.
 const KIND: [&str; 3] = ["_domain", "_udp", "local"];
 
-/// One kind of address at one interface.
+/// One address family on one interface.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Link {
     interface: String,
     is_v6: bool,
 }
 
-/// Tells the names on each link where this server has the service's address, until it is dropped.
+/// Publishes the names on each link where this server has the service's address, until dropped.
 pub async fn tell(settings: &NameSettings, registry: watch::Receiver<Arc<State>>) {
     let mut looks = interval(LOOK);
     let mut told = BTreeMap::new();
-    // What is in it ends when it is dropped.
+    // Dropping the set aborts its tasks.
     let mut tasks = JoinSet::new();
     loop {
         looks.tick().await;
@@ -74,7 +74,7 @@ pub async fn tell(settings: &NameSettings, registry: watch::Receiver<Arc<State>>
     }
 }
 
-/// The links at which this server has one of these addresses, and others can hear it.
+/// The multicast-capable links on which this server has one of these addresses.
 fn links(at: &[IpAddr]) -> BTreeSet<Link> {
     let all: Vec<(String, IpAddr)> = getifaddrs()
         .into_iter()
@@ -107,20 +107,24 @@ async fn tell_on(link: Link, settings: NameSettings, registry: watch::Receiver<A
     loop {
         let error = match open(&link) {
             Ok((socket, all)) => {
-                tracing::info!("the cluster's names are told on {interface} over {over}, at port {PORT}");
+                tracing::info!(
+                    "publishing the cluster's names with mDNS on {interface} over {over}, at port {PORT}"
+                );
                 talk(&socket, all, &settings, registry.clone()).await
             }
             Err(error) => error,
         };
         if !said {
-            tracing::error!("the cluster's names are not told on {interface} over {over}: {error}");
+            tracing::error!(
+                "cannot publish the cluster's names with mDNS on {interface} over {over}: {error}"
+            );
             said = true;
         }
         sleep(AGAIN).await;
     }
 }
 
-/// Hears what is said to everybody, and nothing that is meant for another program at the same port.
+/// Binds to the multicast address, so as not to take unicast datagrams from another program on the same port.
 fn open(link: &Link) -> io::Result<(UdpSocket, SocketAddr)> {
     let index = if_nametoindex(link.interface.as_str())?;
     let all = match link.is_v6 {
@@ -145,7 +149,7 @@ fn open(link: &Link) -> io::Result<(UdpSocket, SocketAddr)> {
     Ok((UdpSocket::from_std(socket.into())?, all))
 }
 
-/// Until something fails.
+/// Runs the responder until an error occurs.
 async fn talk(
     socket: &UdpSocket,
     all: SocketAddr,
@@ -166,7 +170,7 @@ async fn talk(
         let (say, from) = tokio::select! {
             changed = registry.changed() => {
                 if changed.is_err() {
-                    return io::Error::other("the registry has ended");
+                    return io::Error::other("the registry has stopped");
                 }
                 let records = records(&registry.borrow_and_update(), &settings.zone, settings.port);
                 (claims.set(records, began.elapsed()), all)
@@ -183,12 +187,12 @@ async fn talk(
         for say in say {
             let sent = match say {
                 Say::All(message) => socket.send_to(&message, all).await,
-                // Who asks asks again.
+                // Ignore a failure: the querier retries.
                 Say::Back(message) => socket.send_to(&message, from).await.or(Ok(0)),
                 Say::Taken(name) => {
                     let labels = String::from_utf8_lossy(&name[1..name.len() - 1]).into_owned();
                     let name = labels.replace(|letter: char| letter.is_control(), ".");
-                    tracing::warn!("{name} is somebody else's on this link; it is tried again in a minute");
+                    tracing::warn!("another host on this link uses {name}; retrying in a minute");
                     Ok(0)
                 }
             };
@@ -199,7 +203,7 @@ async fn talk(
     }
 }
 
-/// What is told: names and addresses, and where the name server is.
+/// The published records: names, addresses and the name server's service.
 fn records(registry: &State, zone: &Zone, port: u16) -> BTreeSet<Record> {
     let Some(cluster) = registry.settings.as_ref().map(|settings| settings.value.name.to_ascii_lowercase())
     else {
@@ -210,7 +214,7 @@ fn records(registry: &State, zone: &Zone, port: u16) -> BTreeSet<Record> {
     let mut records = BTreeSet::new();
     for (host, addresses) in names {
         let labels: Vec<&str> = host.split('.').chain(["local"]).collect();
-        // A name that DNS cannot have is left out.
+        // Skip names that are invalid in DNS.
         let Some(host) = name(&labels) else { continue };
         records.extend(addresses.into_iter().map(|address| Record::address(&host, address)));
     }

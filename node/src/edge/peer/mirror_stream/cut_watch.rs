@@ -1,4 +1,4 @@
-//! Cables that are cut on purpose, by tests and the lab.
+//! Applies simulated link failures to replication streams, for tests and the lab.
 
 use std::{
     net::SocketAddr,
@@ -12,11 +12,11 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 use super::StreamSettings;
 use crate::edge::peer::Cuts;
 
-/// How often a stream looks whether its cable is cut on purpose.
+/// How often a stream checks for a simulated cut.
 const LOOK: Duration = Duration::from_millis(20);
 
-/// Whether a stream's cable is cut on purpose. Once it was, the stream never works again: what it lost
-/// is not sent twice.
+/// Tracks whether a stream's link is cut. A stream that was cut never works again, because lost frames are
+/// not resent.
 pub struct CutWatch {
     cuts: Arc<Cuts>,
     peer: ServerName,
@@ -42,7 +42,7 @@ impl CutWatch {
         since.is_some()
     }
 
-    /// Resolves when a cut has lasted as long as a real one takes to be noticed.
+    /// Resolves when a cut has lasted as long as the detection of a real failure takes.
     pub async fn noticed(&self) {
         if !self.cuts.may_cut() {
             return std::future::pending().await;

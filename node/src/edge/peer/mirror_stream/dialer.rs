@@ -1,4 +1,4 @@
-//! A primary's side: streams to the servers that keep copies.
+//! The primary's side of replication: opens streams to the secondaries.
 
 use std::{
     io,
@@ -22,7 +22,7 @@ use crate::{
     identity::Identity,
 };
 
-/// Calls the servers that keep copies.
+/// The client for replication streams.
 #[derive(Clone)]
 pub struct MirrorDialer {
     identity: Identity,
@@ -31,13 +31,12 @@ pub struct MirrorDialer {
 }
 
 impl MirrorDialer {
-    /// Calls nobody yet.
     #[must_use]
     pub fn new(identity: Identity, settings: StreamSettings, cuts: Arc<Cuts>) -> Self {
         Self { identity, cuts, settings: Arc::new(Mutex::new(settings)) }
     }
 
-    /// After a change of the cluster's times; for streams that begin from now on.
+    /// Sets the timeouts for future streams.
     pub fn set_times(&self, settings: StreamSettings) {
         *self.settings.lock().unwrap_or_else(PoisonError::into_inner) = settings;
     }
@@ -46,11 +45,11 @@ impl MirrorDialer {
         *self.settings.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A new stream to the copy of `volume` on `peer`, on a connection of its own, at the first of these
-    /// places that answers. The connection belongs to the runtime that this is called on.
+    /// Opens a stream to the replica of `volume` on `peer`, on its own connection to the first address that
+    /// responds. The connection runs on the caller's runtime.
     ///
     /// # Errors
-    /// When nobody answers there, or who answers refuses.
+    /// When no address responds, or the peer refuses.
     pub async fn dial(
         &self,
         peer: &ServerName,

@@ -1,8 +1,7 @@
-//! The side that is called: the mirror port of a server.
+//! The secondary's side of replication: the listener on the mirror port.
 //!
-//! Every connection has a thread and a runtime of its own, and every stream a connection. What a primary
-//! sends is worked on there: a copy's disk that hangs in a write holds the threads of that volume, and
-//! no other copy waits for it.
+//! Every stream has its own connection, and every connection its own thread and runtime. A primary's writes
+//! are processed there, so a hung disk blocks only its own volume.
 
 use std::{
     collections::BTreeSet,
@@ -42,44 +41,41 @@ use crate::{
     identity::{Identity, IdentityError, key_of},
 };
 
-/// Connections of servers at a time: two a volume, for more volumes than one has, and those that are ending.
+/// The limit on servers' connections: two for each volume, with room for many volumes and for closing
+/// connections.
 const CONNECTIONS: usize = 256;
-/// Connections of those who have not shown who they are: each has a thread.
+/// The limit on unauthenticated connections, each of which has a thread.
 const STRANGERS: usize = 32;
-/// Whoever calls has his stream after so many times the time for a connection, or has given up.
+/// A client must open its stream within this many connection timeouts.
 const PATIENCE: u32 = 3;
-/// How long the port rests when the system has no place for another connection.
+/// The pause after a failed accept.
 const REST: Duration = Duration::from_millis(100);
 
-/// A stream that a peer has opened. Its certificate and its lineage have been checked.
+/// A stream that a peer has opened. Its certificate and cluster ID have been verified.
 pub struct Arrived {
-    /// Who calls.
     pub from: ServerName,
-    /// For which volume.
     pub volume: VolumeName,
-    /// To it.
     pub sink: FrameSink,
-    /// From it.
     pub source: FrameSource,
 }
 
-/// Whoever takes streams.
+/// Receives incoming streams.
 pub trait Acceptor: Send + Sync + 'static {
-    /// Whether there is such a volume here: streams for others are refused.
+    /// Whether this server has the volume. Streams for others are refused.
     fn has(&self, volume: &VolumeName) -> bool;
-    /// Whether a server with this key may bring any. The authority has signed its certificate.
+    /// Checks that a server with this key may open streams. Its certificate's signature is already verified.
     ///
     /// # Errors
-    /// When it is no member any more.
+    /// When it is no longer a member.
     fn admit(&self, _from: &ServerName, _key: &Fingerprint) -> Result<(), IdentityError> {
         Ok(())
     }
-    /// Takes a stream. Called on the connection's own thread, inside its runtime and local set. The
-    /// thread ends when every local task has that began here, also when the connection is gone sooner.
+    /// Takes over a stream. Called on the connection's thread, inside its runtime and local set. The thread
+    /// ends when all local tasks spawned here have ended, even if the connection closes sooner.
     fn accept(&self, stream: Arrived);
 }
 
-/// Answers primaries: listens on the mirror port. Dropped, it listens no more, and its connections end.
+/// The listener on the mirror port. Dropping it closes the port and all connections.
 pub struct MirrorDoor {
     open: mpsc::UnboundedSender<TcpListener>,
     listening: Mutex<BTreeSet<SocketAddr>>,
@@ -88,7 +84,7 @@ pub struct MirrorDoor {
 }
 
 impl MirrorDoor {
-    /// Starts the thread; nothing is listened at yet.
+    /// Starts the listener's thread, without binding any address.
     ///
     /// # Errors
     /// When the thread or its runtime cannot be made.
@@ -128,10 +124,10 @@ impl MirrorDoor {
         Ok(Self { open, listening: Mutex::default(), runtime: handle, _closing: closing })
     }
 
-    /// Listens at these places too.
+    /// Also listens on these addresses.
     ///
     /// # Errors
-    /// When another program listens there, or the system refuses.
+    /// When an address is in use or cannot be bound.
     pub fn listen(&self, places: &[SocketAddr]) -> Result<(), ServeError> {
         let mut listening = self.listening.lock().unwrap_or_else(PoisonError::into_inner);
         for place in places.iter().filter(|place| !listening.contains(place)).copied().collect::<Vec<_>>() {
@@ -145,7 +141,7 @@ impl MirrorDoor {
     }
 }
 
-/// What all connections share.
+/// State shared by all connections.
 struct House {
     lineage: Lineage,
     servers: ServersOnly,
@@ -155,7 +151,7 @@ struct House {
     tls: TlsAcceptor,
     places: Places,
     of_servers: Arc<Semaphore>,
-    /// Ends with the door.
+    /// Closes when the listener is dropped.
     open_still: watch::Receiver<()>,
 }
 
@@ -167,14 +163,14 @@ impl House {
                 self.begin(stream, seat)
             });
             if let Err(error) = begun {
-                // One that was given up before it was accepted, or no more files or threads.
-                tracing::warn!("a connection to the mirror port: {error}");
+                // The connection was aborted before the accept, or descriptors or threads ran out.
+                tracing::warn!("a connection to the mirror port failed: {error}");
                 tokio::time::sleep(REST).await;
             }
         }
     }
 
-    /// Gives a connection its thread.
+    /// Starts a connection's thread.
     fn begin(self: &Arc<Self>, stream: tokio::net::TcpStream, seat: Seat) -> io::Result<()> {
         let stream = stream.into_std()?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -184,7 +180,7 @@ impl House {
             let mut open_still = house.open_still.clone();
             let served = async {
                 let over = local.run_until(house.serve(stream, seat)).await;
-                // What a primary has sent is finished in order, also when the connection is gone (R31).
+                // Finish the primary's received writes in order, even if the connection has closed (R31).
                 local.await;
                 over
             };
@@ -195,13 +191,13 @@ impl House {
                 }
             });
             if let Err(error) = over {
-                tracing::warn!("a connection to the mirror port: {error}");
+                tracing::warn!("a connection to the mirror port failed: {error}");
             }
         })?;
         Ok(())
     }
 
-    /// Serves one connection until it is over.
+    /// Serves one connection until it closes.
     async fn serve(self: &Arc<Self>, stream: TcpStream, seat: Seat) -> Result<(), ServeError> {
         let (arrivals, mut arrived) = mpsc::unbounded_channel();
         let service = Service { house: self.clone(), arrivals };
@@ -213,11 +209,11 @@ impl House {
             stream.set_nodelay(true)?;
             Ok(Socket::over(Guest::new(stream, seat)))
         });
-        // Who is no member, or says nothing, knows that without a word in the log.
+        // Failed or idle handshakes are not logged.
         let Ok(stream) = stream else { return Ok(()) };
         let shaken = timeout(self.settings.connect, self.tls.accept(stream)).await;
         let Ok(stream @ Ok(_)) = shaken else { return Ok(()) };
-        // It stands for as long as the volume's stream: a copy that is cut off has to be brought up to date.
+        // No maximum connection age here: a disconnected replica would need a resync.
         let serving = Server::builder()
             .http2_keepalive_interval(Some(self.settings.beat))
             .http2_keepalive_timeout(Some(self.settings.silence))
@@ -227,8 +223,8 @@ impl House {
             .add_service(mirror)
             .serve_with_incoming(once(stream).chain(pending()));
         let patience = self.settings.connect * PATIENCE;
-        // What serves ends here: it takes no other connection. This one is served on, and is over when
-        // nothing can arrive any more.
+        // The server future is dropped here, since it takes no other connection. This connection is still
+        // served, until no more streams can arrive.
         let mut next = tokio::select! {
             biased;
             failed = serving => return Ok(failed?),
@@ -248,7 +244,7 @@ impl House {
 /// The gRPC service of one connection.
 struct Service {
     house: Arc<House>,
-    /// To whoever hands streams to the acceptor, outside of what tonic holds.
+    /// Passes streams out of tonic's service, to the loop that calls the acceptor.
     arrivals: mpsc::UnboundedSender<(Arrived, OwnedSemaphorePermit)>,
 }
 
@@ -277,18 +273,18 @@ impl Mirror for Service {
         let first = frames.message().await?.ok_or_else(|| Status::invalid_argument("an empty stream"))?;
         if first.lineage != house.lineage.as_str() {
             return Err(Status::failed_precondition(format!(
-                "this registry is lineage {}, the stream is of lineage {} (TSK-1111)",
+                "this registry has cluster ID {}, but the stream has cluster ID {} (TSK-1111)",
                 house.lineage, first.lineage
             )));
         }
         let volume = VolumeName::new(first.volume);
         if !house.acceptor.has(&volume) {
-            return Err(Status::not_found(format!("the copy of {volume} is not open there")));
+            return Err(Status::not_found(format!("the replica of {volume} is not open there")));
         }
         let (queue, back) = mpsc::channel(QUEUE);
         let sink = FrameSink { way: Way::Back(queue), watch: watch.clone() };
         let arrived = Arrived { from, volume, sink, source: FrameSource { frames, watch } };
-        self.arrivals.send((arrived, place)).map_err(|_| Status::unavailable("the node ends"))?;
+        self.arrivals.send((arrived, place)).map_err(|_| Status::unavailable("the node is stopping"))?;
         Ok(Response::new(ReceiverStream::new(back)))
     }
 }

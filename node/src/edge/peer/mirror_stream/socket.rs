@@ -1,8 +1,7 @@
-//! The TCP connection below TLS.
+//! The buffered TCP connection below TLS.
 //!
-//! TLS asks for 4 KiB at a time, and gives away each HTTP/2 frame by itself: without buffers below it, a
-//! write of 1 MiB was read with more than 256 calls to the kernel, and small writes that belong together
-//! went out one by one.
+//! TLS reads 4 KiB at a time, and writes each HTTP/2 frame separately. Without buffers, receiving a 1 MiB
+//! write takes more than 256 system calls, and related small writes are sent one by one.
 
 use std::{
     io::{self, IoSlice},
@@ -17,21 +16,21 @@ use tokio::{
 };
 use tonic::transport::server::{Connected, TcpConnectInfo};
 
-/// What is read from the kernel at a time, in bytes.
+/// The read buffer's size, in bytes.
 const READ: usize = 128 << 10;
-/// What waits for a flush at most, in bytes.
+/// The write buffer's size, in bytes.
 const WRITE: usize = 64 << 10;
 
-/// A connection that asks the kernel seldom. What is written goes out with the next flush.
+/// A buffered connection. Writes are sent at the next flush.
 pub struct Socket<S = TcpStream>(BufStream<S>)
 where
     S: AsyncRead + AsyncWrite;
 
 impl Socket {
-    /// Calls this place.
+    /// Connects with `TCP_NODELAY`.
     ///
     /// # Errors
-    /// When nobody answers there.
+    /// When the connection fails.
     pub async fn connect(at: SocketAddr) -> io::Result<Self> {
         let stream = TcpStream::connect(at).await?;
         stream.set_nodelay(true)?;
@@ -40,7 +39,7 @@ impl Socket {
 }
 
 impl<S: AsyncRead + AsyncWrite> Socket<S> {
-    /// Over a connection that sends at once what it is given.
+    /// Wraps a stream that has `TCP_NODELAY` set.
     pub fn over(stream: S) -> Self {
         Self(BufStream::with_capacity(READ, WRITE, stream))
     }

@@ -1,4 +1,4 @@
-//! Heartbeats beside the networks: over pairs of pseudo-terminals, and in files.
+//! Tests of out-of-band heartbeats, over pairs of pseudo-terminals and in files.
 
 use std::{
     fs::{self, File},

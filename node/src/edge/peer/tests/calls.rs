@@ -1,4 +1,4 @@
-//! Who may call, and over which path.
+//! Tests of peer calls: authentication and the choice of path.
 
 use std::time::Instant;
 

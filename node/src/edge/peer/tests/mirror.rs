@@ -1,4 +1,4 @@
-//! Streams of mirror data: who may open one, what comes through, and when a cut cable is noticed.
+//! Tests of replication streams: authentication, delivery and the detection of link failures.
 
 use tasuki_core::ids::VolumeName;
 use tokio::{io::AsyncReadExt, net::TcpStream, sync::mpsc, time::Instant};

@@ -1,4 +1,4 @@
-//! Heartbeats between two network namespaces, whose cable and addresses come and go.
+//! Tests of heartbeats between two network namespaces, while their link and addresses go down and up.
 
 use std::{
     collections::BTreeMap,

@@ -1,4 +1,4 @@
-//! Large bodies.
+//! Tests of snapshot transfer.
 
 use tasuki_actors::ports::PeerTransport;
 use tasuki_proto::v1::{SnapshotChunk, peer_client::PeerClient};
