@@ -8,7 +8,7 @@ use std::{
     path::Path,
     process::Command,
     sync::{
-        Arc,
+        Arc, Mutex,
         atomic::{AtomicBool, Ordering},
     },
     thread::{self, JoinHandle},
@@ -38,16 +38,20 @@ const LIMIT: Duration = Duration::from_secs(60);
 /// Turns servers off when the outlet is asked to, and looks all the time who has the disk.
 struct Outside {
     end: Arc<AtomicBool>,
-    /// How often it saw the disk on one server, and where it was on several.
-    thread: Option<JoinHandle<(u32, Vec<String>)>>,
+    /// The server that alone had the disk mounted in the latest scan.
+    holder: Arc<Mutex<Option<usize>>>,
+    /// Returns the scans that found the disk mounted on several servers.
+    thread: Option<JoinHandle<Vec<String>>>,
 }
 
 impl Outside {
     fn watch(lab: Arc<Lab>, folder: &Path, mount: &str) -> Self {
         let end = Arc::new(AtomicBool::new(false));
         let (ended, folder, mount) = (end.clone(), folder.to_owned(), mount.to_owned());
+        let holder = Arc::new(Mutex::new(None));
+        let latest = holder.clone();
         let thread = thread::spawn(move || {
-            let (mut looks, mut twice) = (0, Vec::new());
+            let mut twice = Vec::new();
             while !ended.load(Ordering::Relaxed) {
                 for server in 0..lab.size() {
                     let (asked, off) =
@@ -62,15 +66,21 @@ impl Outside {
                 if having.len() > 1 {
                     twice.push(format!("{having:?}"));
                 }
-                looks += u32::from(having.len() == 1);
+                *latest.lock().unwrap() = having.first().copied().filter(|_| having.len() == 1);
                 thread::sleep(Duration::from_millis(5));
             }
-            (looks, twice)
+            twice
         });
-        Self { end, thread: Some(thread) }
+        Self { end, holder, thread: Some(thread) }
     }
 
-    fn end(mut self) -> (u32, Vec<String>) {
+    /// Proves that the scans can see a mount on this server.
+    fn await_holder(&self, server: usize) {
+        let seen = || Ok(self.holder.lock().unwrap().filter(|holder| *holder == server));
+        await_some("the mount to be seen from outside", seen).unwrap();
+    }
+
+    fn end(mut self) -> Vec<String> {
         self.end.store(true, Ordering::Relaxed);
         self.thread.take().unwrap().join().unwrap()
     }
@@ -132,6 +142,7 @@ mount = "{mounted}"
             .wait_for(SOME, LIMIT)
             .unwrap_or_else(|error| panic!("{what}: {error}\n{}", cluster.last_words(60)));
         let server = active();
+        outside.await_holder(server);
         let acknowledged = writer.count();
         let read = cluster.lab().run(server, &["cat", &format!("{mounted}/ledger")]).unwrap();
         let missing = writer.missing(&String::from_utf8(read.stdout).unwrap(), acknowledged);
@@ -151,6 +162,7 @@ mount = "{mounted}"
 
     writer.wait_for(SOME, LIMIT).unwrap();
     let first = active();
+    outside.await_holder(first);
     let began = Instant::now();
     cluster.move_to((first + 1) % 3).unwrap();
     assert_eq!(goes_on("moved", began), (first + 1) % 3);
@@ -169,7 +181,6 @@ mount = "{mounted}"
     assert!(!cluster.lab().is_on(lost), "the outlet was asked before the disk was taken");
     returns(lost);
 
-    let (looks, twice) = outside.end();
-    assert!(looks > 30, "only {looks} looks from outside");
+    let twice = outside.end();
     assert!(twice.is_empty(), "mounted on several servers at once: {twice:?}");
 }
