@@ -1,10 +1,9 @@
-//! Commands as people are shown them: without the passwords in them. What is left still says which command it
-//! was; where nothing says that a word is a password, it stays.
+//! Masks passwords in command lines for display. Only arguments that are recognisably passwords are masked,
+//! so the command stays identifiable.
 
 use super::{HIDDEN, is_secret};
 
-/// Short options that a password follows, of programs that everybody uses. A name ends with `*` when it is only
-/// the beginning of one.
+/// The password options of common programs. A trailing `*` matches any suffix of the program's name.
 const SHORT: &[(&str, &str, Follows)] = &[
     ("mysql*", "-p", Follows::Attached),
     ("mariadb*", "-p", Follows::Attached),
@@ -17,7 +16,7 @@ const SHORT: &[(&str, &str, Follows)] = &[
     ("curl", "--user", Follows::AfterName),
 ];
 
-/// Programs that are told `user/password@place`.
+/// Programs that take `user/password@host`.
 const WITH_SLASH: &[&str] = &["sqlplus", "rman", "expdp", "impdp"];
 
 /// Where the password is.
@@ -27,24 +26,24 @@ enum Follows {
     Attached,
     /// It is the next word.
     Next,
-    /// One or the other.
+    /// Attached, or the next word.
     Either,
     /// In the next word, after a name and a colon.
     AfterName,
 }
 
-/// A command, its words joined by spaces, without its passwords.
+/// A command joined by spaces, with its passwords masked.
 #[must_use]
 pub fn without_secrets<'a>(words: impl IntoIterator<Item = &'a str>) -> String {
     shown(words).join(" ")
 }
 
-/// Takes the passwords out of a command.
+/// Masks the passwords of a command in place.
 pub fn hide_passwords(command: &mut Vec<String>) {
     *command = shown(command.iter().map(String::as_str));
 }
 
-/// Whether that has been done to it: as it stands it cannot work.
+/// Whether a command's passwords have been masked, so that it cannot work.
 #[must_use]
 pub fn lacks_passwords(command: &[String]) -> bool {
     let anew: Vec<String> = command.iter().map(|word| word.replace(HIDDEN, "x")).collect();
@@ -56,16 +55,16 @@ fn shown<'a>(words: impl IntoIterator<Item = &'a str>) -> Vec<String> {
     words.into_iter().map(|word| reader.word(word)).collect()
 }
 
-/// Goes through a command, word by word.
+/// Scans a command word by word.
 #[derive(Default)]
 struct Reader<'a> {
-    /// The program that options are of.
+    /// The program that the options belong to.
     program: &'a str,
-    /// What the word before says of the next one.
+    /// Set if the previous word announced a password.
     next: Option<Follows>,
-    /// A quoted password of a script goes on to this quote.
+    /// The quote that ends the password being skipped in a script.
     quoted: Option<char>,
-    /// The word before was `-c`, as a shell has it before a script.
+    /// The previous word was a shell's `-c`.
     begins_script: bool,
 }
 
@@ -86,7 +85,7 @@ impl<'a> Reader<'a> {
         shown
     }
 
-    /// A word of a script, in which quotes hold words together.
+    /// Masks one word of a shell script, in which a quoted password may span words.
     fn part(&mut self, token: &'a str) -> String {
         if let Some(quote) = self.quoted {
             if token.ends_with(quote) {
@@ -132,7 +131,7 @@ impl<'a> Reader<'a> {
         in_address(token, WITH_SLASH.contains(&self.program))
     }
 
-    /// What `sshpass` is told comes before the command that it runs.
+    /// After the password of `sshpass`, further options belong to the command that it runs.
     fn over(&mut self, follows: Follows) {
         if follows == Follows::Either {
             self.program = "";
@@ -165,7 +164,7 @@ fn is_called(name: &str, program: &str) -> bool {
     program.strip_suffix('*').map_or(name == program, |beginning| name.starts_with(beginning))
 }
 
-/// Whether an option or a variable of this name holds a secret, and not where one is.
+/// Whether an option or variable of this name holds a secret itself, rather than its location.
 fn names_secret(name: &str) -> bool {
     let lower = name.to_lowercase();
     let is_place =
@@ -173,14 +172,14 @@ fn names_secret(name: &str) -> bool {
     is_secret(&lower) && !is_place
 }
 
-/// What a secret is assigned to, as in `--password=…` and `PGPASSWORD=…`.
+/// The name in an assignment of a secret, as in `--password=…` and `PGPASSWORD=…`.
 fn assigned(word: &str) -> Option<&str> {
     let (name, value) = word.split_once('=')?;
     let is_name = name.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_.".contains(letter));
     (is_name && !value.is_empty() && names_secret(name.trim_start_matches('-'))).then_some(name)
 }
 
-/// `user:secret@host`, with or without `scheme://` before it; `user/secret@host` where that is the custom.
+/// Masks `user:secret@host`, with or without `scheme://`; with `with_slash`, also `user/secret@host`.
 fn in_address(token: &str, with_slash: bool) -> String {
     let begin = token.find("://").map_or(0, |at| at + 3);
     let rest = &token[begin..];
@@ -191,7 +190,7 @@ fn in_address(token: &str, with_slash: bool) -> String {
         return token.to_owned();
     };
     let separates = match letter {
-        // `image:tag@sha256:…` is no secret.
+        // `image:tag@sha256:…` is not a secret.
         ':' => begin > 0 || colon > 0 && !rest[at..].contains("sha256:"),
         '/' => with_slash && colon > 0,
         _ => false,

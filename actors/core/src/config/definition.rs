@@ -1,8 +1,8 @@
-//! Resources that stand for themselves, outside every failover group.
+//! Standalone resources, which belong to no group.
 //!
-//! A definition makes *instances*: a cluster resource as many as its cardinality says, a local
-//! resource one on every server. An instance runs as a group of one that is made by itself
-//! ([`super::instances`]), so ownership, epochs, recovery and reports are those of groups.
+//! A definition has *instances*: as many as its cardinality for a cluster resource, and one per server for a
+//! local resource. Each instance runs as a generated group of one ([`super::instances`]), so it shares the
+//! ownership, epochs, recovery and reports of groups.
 
 use std::collections::BTreeMap;
 
@@ -11,12 +11,12 @@ use serde::{Deserialize, Serialize};
 use super::{Automatic, Placement, ResourceConfig, StartDependency, Startup, StopDependency, Value};
 use crate::ids::{PoolName, ResourceName, ServerName, TypeName};
 
-/// One resource outside every group.
+/// A standalone resource.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ResourceDefinition {
-    /// The type as it was given.
+    /// The type name as configured.
     pub type_name: TypeName,
-    /// What it is, with its recovery rules.
+    /// Its settings and recovery rules.
     pub resource: ResourceConfig,
     /// The attributes that its type adds, with their defaults filled in.
     pub attributes: BTreeMap<String, Value>,
@@ -24,23 +24,21 @@ pub struct ResourceDefinition {
     pub cardinality: Cardinality,
     /// How servers are chosen: PLACEMENT.
     pub placement: PlacementPolicy,
-    /// The servers that PLACEMENT speaks of, best first: HOSTING_MEMBERS.
+    /// HOSTING_MEMBERS: the servers for PLACEMENT, in order of preference.
     pub hosting_members: Vec<ServerName>,
     /// Only servers in these pools: SERVER_POOLS. Empty means any.
     pub server_pools: Vec<PoolName>,
-    /// How much of a server one instance takes: LOAD.
+    /// LOAD: the weight of one instance in balanced placement.
     pub load: u32,
     /// Whether it starts with the cluster or the server: AUTO_START.
     pub auto_start: Startup,
-    /// Whether anything may start it: ENABLED.
+    /// ENABLED: whether it may be started.
     pub enabled: bool,
-    /// Whether it goes elsewhere by itself after a failure.
     pub failover: Automatic,
-    /// Whether it goes back to a better server by itself.
     pub failback: Automatic,
-    /// What it asks of others to start: START_DEPENDENCIES.
+    /// START_DEPENDENCIES.
     pub start: Vec<StartDependency>,
-    /// What stops it: STOP_DEPENDENCIES.
+    /// STOP_DEPENDENCIES.
     pub stop: Vec<StopDependency>,
 }
 
@@ -80,15 +78,14 @@ impl PlacementPolicy {
     }
 }
 
-/// Which instance of which resource a group of one is.
+/// The resource instance that a generated group runs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InstanceOf {
-    /// The resource.
     pub resource: ResourceName,
     /// Its number, from 1: CARDINALITY_ID. Of a local or uniform resource: the server's number.
     pub number: u32,
     /// The only server that it may run on: local and uniform resources.
     pub bound: Option<ServerName>,
-    /// It is an instance of a local resource, which pools do not touch.
+    /// Whether the resource is local, and so not subject to pools.
     pub local: bool,
 }

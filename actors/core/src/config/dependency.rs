@@ -1,33 +1,28 @@
-//! What a resource asks of others: start and stop dependencies, with all their modifiers.
+//! Start and stop dependencies between resources, with their modifiers.
 //!
-//! The words and their meaning are those of the reference (`hard(intermediate:global:db)`); what
-//! each modifier means, and what its absence means, stands at the fields. R1 is the resource that
-//! has the dependency, R2 the one that it names.
+//! Names and semantics follow Oracle Clusterware (`hard(intermediate:global:db)`). In this file, R1 is the
+//! resource that has the dependency and R2 is the one that it names.
 
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{ResourceName, TypeName};
 
-/// What a dependency names.
+/// The target of a dependency.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Named {
-    /// One resource.
     Resource(ResourceName),
     /// Every resource of a type, or of one that inherits from it.
     Type(TypeName),
 }
 
-/// One start dependency.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct StartDependency {
     /// R2.
     pub on: Named,
-    /// What is asked of it.
     pub kind: StartKind,
 }
 
-/// The kinds of start dependency.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(tag = "is", rename_all = "snake_case")]
 pub enum StartKind {
@@ -52,7 +47,7 @@ pub enum StartKind {
         /// Where R2 is ONLINE or INTERMEDIATE; otherwise where it is ONLINE.
         intermediate: bool,
     },
-    /// R1 starts by itself once R2 has started.
+    /// R1 starts automatically once R2 has started.
     Pullup {
         /// Whatever R1's TARGET; otherwise only if it is ONLINE.
         always: bool,
@@ -63,7 +58,7 @@ pub enum StartKind {
     },
     /// R1 avoids R2's server.
     Dispersion {
-        /// When both share a server, R1 is placed anew when a server joins; otherwise it stays.
+        /// If both share a server, R1 is placed again when a server joins; otherwise it stays.
         active: bool,
         /// Avoids servers where R2 is ONLINE or INTERMEDIATE; otherwise where it is ONLINE.
         intermediate: bool,

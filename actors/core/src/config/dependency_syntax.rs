@@ -1,13 +1,12 @@
-//! Dependencies on one line, as the reference writes them.
+//! Parses and prints dependencies in Oracle Clusterware syntax.
 //!
 //! ```text
 //! hard(a,global:b,intermediate:type:t) pullup:always(a) attraction(type:t) dispersion:active(c)
 //! ```
 //!
-//! Kinds are separated by spaces, the names in one pair of brackets by commas; modifiers stand
-//! before the name, `type:` last. `always` and `active` change the kind and stand before its
-//! bracket. What is wrong is told with its place in the text, so that whoever read the text from a
-//! file can point at it.
+//! Spaces separate kinds, and commas separate the names in brackets. Modifiers precede the name, with `type:`
+//! last. `always` and `active` modify the kind and precede its bracket. Errors carry a byte range, so that
+//! the caller can point into the file.
 
 use std::{fmt, ops::Range};
 
@@ -27,76 +26,66 @@ const ATTRACTION: &[&str] = &["intermediate"];
 const PULLUP: &[&str] = &["intermediate", "global"];
 const DISPERSION: &[&str] = &["intermediate"];
 const STOP_HARD: &[&str] = &["intermediate", "global", "shutdown"];
-/// Every modifier that there is, for whoever writes one at the wrong place.
+/// All modifiers, to recognise one in the wrong place.
 const MODIFIERS: [&str; 7] =
     ["intermediate", "global", "concurrent", "uniform", "shutdown", "always", "active"];
 
-/// A dependency and the bytes of the text that name it, from its first modifier to its last letter.
+/// A dependency with its byte range in the text, including its modifiers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Written<T> {
-    /// The dependency.
     pub value: T,
-    /// Where it stands.
     pub span: Range<usize>,
 }
 
-/// What is wrong with a line of dependencies, and where.
+/// A syntax error with its position.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{fault}")]
 pub struct SyntaxError {
-    /// The bytes of the wrong word; empty where something is missing.
+    /// The byte range of the offending word; empty if something is missing.
     pub span: Range<usize>,
-    /// What is wrong.
     pub fault: Fault,
 }
 
-/// What is wrong with a line of dependencies.
+/// The kinds of syntax error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
-    /// No such kind.
-    #[error("`{word}` is no kind of {of}")]
-    Kind {
-        /// What stands there.
-        word: String,
-        /// Of start or of stop dependency.
-        of: Side,
-    },
-    /// A kind that the reference has in later versions only.
-    #[error("`exclusion` belongs to later versions of the reference and does not exist here")]
+    /// An unknown kind of dependency.
+    #[error("`{word}` is not a kind of {of}")]
+    Kind { word: String, of: Side },
+    /// `exclusion`, which later versions of Oracle Clusterware have.
+    #[error("`exclusion`, from later versions of Oracle Clusterware, is not supported")]
     Exclusion,
     /// A modifier that does not exist, or that this kind does not have.
-    #[error("`{word}` is no modifier of `{kind}`")]
+    #[error("`{word}` is not a modifier of `{kind}`")]
     Modifier {
-        /// What stands there.
         word: String,
         /// Of which kind.
         kind: &'static str,
-        /// Those that this kind has.
+        /// The modifiers of this kind.
         allowed: &'static [&'static str],
     },
     /// A modifier of the kind, written before a name, or the other way round.
-    #[error("`{word}` of `{kind}` stands at the wrong side of the bracket")]
+    #[error("`{word}` of `{kind}` is on the wrong side of the bracket")]
     OtherSide {
         /// Which.
         word: &'static str,
         /// Of which kind.
         kind: &'static str,
-        /// How it is written.
+        /// The correct form.
         right: String,
     },
     /// The same modifier twice.
-    #[error("`{0}` stands here twice")]
+    #[error("`{0}` appears twice")]
     Twice(&'static str),
     /// `type:` before another modifier.
-    #[error("`type` does not stand last, before the name")]
+    #[error("`type` must come last, directly before the name")]
     TypeNotLast,
     /// No name where one must be.
     #[error("a name is missing")]
     NoName,
-    /// A name with something in it that names do not have.
+    /// A name with an invalid character.
     #[error("`{word}` has {bad:?} in it")]
     BadName {
-        /// What stands there.
         word: String,
         /// The first such character.
         bad: char,
@@ -107,12 +96,12 @@ pub enum Fault {
     /// A bracket that is not closed.
     #[error("the bracket is not closed")]
     NoClosing,
-    /// Something that belongs nowhere.
+    /// An unexpected character.
     #[error("{0:?} does not belong here")]
     Stray(char),
 }
 
-/// Which of the two lines.
+/// Start or stop dependencies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Side {
     /// START_DEPENDENCIES.
@@ -131,7 +120,7 @@ impl fmt::Display for Side {
 }
 
 impl Fault {
-    /// What could stand there.
+    /// A description of the valid input.
     #[must_use]
     pub fn expected(&self) -> String {
         match self {
@@ -155,7 +144,6 @@ impl Fault {
         }
     }
 
-    /// What to do about it.
     #[must_use]
     pub fn remedy(&self) -> String {
         let meant = |near: Option<&str>| near.map(|near| format!("did you mean `{near}`?"));
@@ -168,28 +156,28 @@ impl Fault {
             Self::Modifier { word, allowed, kind } => {
                 meant(nearest(word, allowed.iter().copied().chain(["type"]))).unwrap_or_else(|| {
                     if MODIFIERS.contains(&word.as_str()) {
-                        format!("`{kind}` does not have it: take it out")
+                        format!("`{kind}` does not have it: remove it")
                     } else {
-                        "take it out, or correct it".to_owned()
+                        "remove or correct it".to_owned()
                     }
                 })
             }
             Self::OtherSide { right, .. } => format!("write `{right}`"),
-            Self::Twice(_) => "take one of the two out".to_owned(),
+            Self::Twice(_) => "remove one of the two".to_owned(),
             Self::TypeNotLast => "put `type:` directly before the name".to_owned(),
-            Self::NoName => "write a name there, or take the comma or the brackets out".to_owned(),
-            Self::BadName { .. } => "correct the name, or close the bracket before it goes on".to_owned(),
+            Self::NoName => "write a name there, or remove the comma or the brackets".to_owned(),
+            Self::BadName { .. } => "correct the name, or close the bracket after it".to_owned(),
             Self::NoOpening(word) => format!("write `{word}(NAME)`"),
             Self::NoClosing => "close the bracket".to_owned(),
-            Self::Stray(_) => "take it out".to_owned(),
+            Self::Stray(_) => "remove it".to_owned(),
         }
     }
 }
 
-/// Reads START_DEPENDENCIES. The order is that of the text.
+/// Parses START_DEPENDENCIES, keeping their order.
 ///
 /// # Errors
-/// The first thing that is wrong with it.
+/// The first syntax error.
 pub fn parse_start(text: &str) -> Result<Vec<Written<StartDependency>>, SyntaxError> {
     let mut found = Vec::new();
     for item in Reader::new(text, Side::Start).items()? {
@@ -207,10 +195,10 @@ pub fn parse_start(text: &str) -> Result<Vec<Written<StartDependency>>, SyntaxEr
     Ok(found)
 }
 
-/// Reads STOP_DEPENDENCIES. The order is that of the text.
+/// Parses STOP_DEPENDENCIES, keeping their order.
 ///
 /// # Errors
-/// The first thing that is wrong with it.
+/// The first syntax error.
 pub fn parse_stop(text: &str) -> Result<Vec<Written<StopDependency>>, SyntaxError> {
     let mut found = Vec::new();
     for item in Reader::new(text, Side::Stop).items()? {
@@ -226,13 +214,13 @@ pub fn parse_stop(text: &str) -> Result<Vec<Written<StopDependency>>, SyntaxErro
     Ok(found)
 }
 
-/// Puts start dependencies into the order in which they are written, each once.
+/// Sorts start dependencies into canonical order and removes duplicates.
 pub fn normalise_start(dependencies: &mut Vec<StartDependency>) {
     dependencies.sort_by(|a, b| (a.kind.head(), &a.on, a.kind).cmp(&(b.kind.head(), &b.on, b.kind)));
     dependencies.dedup();
 }
 
-/// Puts stop dependencies into the order in which they are written, each once.
+/// Sorts stop dependencies into canonical order and removes duplicates.
 pub fn normalise_stop(dependencies: &mut Vec<StopDependency>) {
     dependencies.sort();
     dependencies.dedup();
@@ -325,7 +313,7 @@ fn with_modifiers(words: &[(bool, &str)], on: &Named) -> String {
 }
 
 impl StartKind {
-    /// The kind as it stands before the bracket.
+    /// The text before the bracket.
     #[must_use]
     pub fn word(&self) -> &'static str {
         match self {
@@ -339,7 +327,7 @@ impl StartKind {
         }
     }
 
-    /// What orders the brackets of a line.
+    /// The sort key of a kind.
     fn head(&self) -> (usize, &'static str) {
         let word = self.word();
         let place = START_KINDS.iter().position(|kind| word.split(':').next() == Some(kind));

@@ -1,4 +1,4 @@
-//! Fencing devices: what makes sure that another server cannot write any more.
+//! The configuration of fencing devices.
 
 use std::{collections::BTreeMap, fmt, path::PathBuf, time::Duration};
 
@@ -9,51 +9,45 @@ use crate::{ids::ServerName, time::millis};
 /// One fencing device (`[[fence]]`).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FenceConfig {
-    /// For people.
     pub comment: String,
-    /// What it is.
     pub kind: FenceKind,
-    /// The name of each server at this device: a plug, a domain; the server's own name otherwise.
+    /// Each server's name at this device, such as a plug or a domain; by default the server's own name.
     pub ports: BTreeMap<ServerName, String>,
-    /// One try may take this long.
+    /// The timeout for one attempt.
     #[serde(with = "millis")]
     pub timeout: Duration,
-    /// Tries after the first.
+    /// Attempts after the first.
     pub retries: u32,
-    /// Before it acts for the side with the lower weight, so that two do not fence each other.
+    /// The fencing delay for the side with the lower weight, so that two servers do not fence each other.
     #[serde(with = "millis")]
     pub delay: Duration,
 }
 
-/// The kinds of fencing devices. Whatever shows one hides its [secrets](is_secret).
+/// The kinds of fencing device. [Secrets](is_secret) are masked wherever one is displayed.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum FenceKind {
-    /// A fence agent of the ClusterLabs contract: `key=value` on its standard input.
+    /// A ClusterLabs fence agent, which reads `key=value` lines from standard input.
     Agent {
         /// Its program: a name such as `fence_ipmilan`, or a path.
         program: PathBuf,
-        /// What it is told, beside `action` and the port. May hold secrets: never shown.
+        /// Its parameters, besides `action` and the port. May hold secrets.
         parameters: BTreeMap<String, String>,
     },
-    /// A script: called with `off NAME`, `on NAME` or `status NAME`. Exit code 0 of `off` and `on` is
-    /// done; a status is 0 for on and 2 for off.
-    Script {
-        /// The program.
-        program: PathBuf,
-    },
-    /// SCSI-3 persistent reservations: the target's key is taken off the disks.
+    /// A script called with `off NAME`, `on NAME` or `status NAME`. `off` and `on` exit with 0 on success;
+    /// `status` exits with 0 for on and 2 for off.
+    Script { program: PathBuf },
+    /// SCSI-3 persistent reservations: the target's key is removed from the disks.
     Reservation {
         /// The shared disks.
         devices: Vec<PathBuf>,
     },
-    /// The target's own watchdog: it has reset the machine once its time has passed. Confirms
-    /// only that time has passed, on a server whose guard told that it has armed one: see
-    /// `membership::reset`.
+    /// The target's own watchdog. Confirms only that its timeout has passed, and only for a server whose
+    /// guard reported an armed watchdog: see `membership::reset`.
     Watchdog,
 }
 
-/// Stands where a secret is not shown.
+/// The placeholder for a masked secret.
 pub const HIDDEN: &str = "***";
 
 /// Whether a parameter of this name holds a secret.
@@ -65,7 +59,7 @@ pub fn is_secret(name: &str) -> bool {
 }
 
 impl FenceConfig {
-    /// The same without its secrets.
+    /// A copy with its secrets masked.
     #[must_use]
     pub fn hidden(&self) -> Self {
         Self { kind: self.kind.hidden(), ..self.clone() }
@@ -94,7 +88,7 @@ impl fmt::Debug for FenceKind {
 }
 
 impl FenceKind {
-    /// The same without its secrets.
+    /// A copy with its secrets masked.
     #[must_use]
     pub fn hidden(&self) -> Self {
         let mut shown = self.clone();
@@ -106,8 +100,8 @@ impl FenceKind {
         shown
     }
 
-    /// Whether a confirmed `off` is proof that the target neither runs nor writes to anything: what
-    /// breaks a tie of two (R19). A reservation protects only its disks.
+    /// Whether a confirmed `off` proves that the target neither runs nor writes, as a two-node tie-break
+    /// requires (R19). A reservation protects only its disks.
     #[must_use]
     pub fn proves_off(&self) -> bool {
         matches!(self, Self::Agent { .. } | Self::Script { .. })

@@ -1,9 +1,9 @@
-//! What a new configuration means for a group that runs.
+//! How a configuration change affects a running group.
 //!
-//! What is new in it starts, what is gone from it stops, and an address changes at once. Programs and disks go
-//! on as they were started, and follow the new configuration from their next start on: nobody is interrupted
-//! by a push that does not have to. An agent may take other parameters while its resource runs; only where it
-//! is that is known, so it is asked. A listener that is told by a file where to listen learns of what is new at once.
+//! Added resources start, removed ones stop, and addresses change at once. Programs and disks keep running,
+//! and use the new configuration from their next start, so that a push causes no needless outage. An OCF
+//! agent may be able to reload parameters, which only its server can find out. A listener with an end points
+//! file gets the change at once.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,23 +16,24 @@ use crate::{
     types::{Rank, changed_parameters},
 };
 
-/// What becomes of one resource of a running group.
+/// The effect on one resource of a running group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ResourceChange {
-    /// It is new.
+    /// It was added.
     Starts,
-    /// It is gone from the configuration.
+    /// It was removed.
     Stops,
-    /// It stops and starts again: an address that is another one now, or what runs on a disk that stops.
+    /// For example a changed address, or a resource on a disk that was removed.
     Restarts,
-    /// It runs on as it was started; what is new holds from its next start on.
+    /// It keeps running; the change applies from its next start.
     FromNextStart,
-    /// It runs on, and takes what is new at once. Of agents never said by [`changes`], which asks nobody.
+    /// It keeps running and applies the change at once. [`changes`] never returns this for an OCF agent,
+    /// because it does not call agents.
     Reloads,
 }
 
-/// What follows for each resource, from the configuration that runs on a server to a new one.
+/// The effect on each resource of replacing the configuration that `runs` on a server.
 #[must_use]
 pub fn changes(
     runs: &GroupConfig,
@@ -74,7 +75,8 @@ pub fn changes(
     changes
 }
 
-/// What runs on as it was started unless its agent takes what is new: other parameters, and nothing else.
+/// The resources in which only agent parameters changed, with the names of those. Their agents may be able to
+/// reload them.
 #[must_use]
 pub fn reloadable(
     runs: &GroupConfig,
@@ -94,7 +96,7 @@ pub fn reloadable(
     asked.collect()
 }
 
-/// Without what it says of other servers.
+/// A resource's configuration for one server, without the overrides for others.
 fn here(kind: &ResourceKind, server: &ServerName) -> ResourceKind {
     let mut kind = kind.on(server);
     if let ResourceKind::FloatingIp(address) = &mut kind {

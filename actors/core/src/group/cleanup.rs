@@ -164,7 +164,6 @@ enum Progress {
 }
 
 impl Cleanup {
-    /// Takes one event.
     pub fn on(&mut self, event: Event, now: Timestamp) -> Vec<Action> {
         match event {
             Event::Found { work, deadline } => {

@@ -1,8 +1,8 @@
-//! The file that tells a listener where to listen, made from a template: before its start, and anew when its end
-//! points change while it runs.
+//! Generates a listener's end points file from a template: before it starts, and again when its end points
+//! change while it runs.
 //!
-//! In the template `{{port}}`, `{{server}}`, `{{name}}` and the resource's other attributes stand for their values.
-//! A line with `{{address}}` or `{{end_point}}` is there once for each address, one with `{{socket}}` only where
+//! The template may use `{{port}}`, `{{server}}`, `{{name}}` and the resource's other attributes. A line with
+//! `{{address}}` or `{{end_point}}` is repeated for each address. A line with `{{socket}}` is omitted unless
 //! there is a local socket.
 
 use std::{
@@ -17,26 +17,26 @@ use crate::{
     types::{END_POINTS_FILE as FILE, END_POINTS_RELOAD as RELOAD, END_POINTS_TEMPLATE as TEMPLATE},
 };
 
-/// What a resource says of its file.
+/// A resource's settings for its end points file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EndPointsFile {
-    /// What it is made from.
+    /// The path of the template.
     pub template: String,
-    /// Where it is.
+    /// The path of the generated file.
     pub file: String,
-    /// The line for a shell that has a program read it while that runs.
+    /// The shell command that makes the running program reload the file.
     pub reload: Option<String>,
 }
 
 impl EndPointsFile {
-    /// That of a program's resource; `None` where it has none.
+    /// `None` unless the resource is a program with such a file.
     #[must_use]
     pub fn of(resource: &ResourceConfig) -> Option<Self> {
         let is_program = matches!(resource.kind, ResourceKind::Exec(_));
         is_program.then(|| Self::among(|name| resource.attributes.get(&name.to_uppercase())))?
     }
 
-    /// The same, as the resource's programs are told of it.
+    /// The same settings, read from the environment of the resource's programs.
     #[must_use]
     pub fn told(environment: &BTreeMap<String, String>) -> Option<Self> {
         Self::among(|name| environment.get(&attribute(name)))
@@ -48,8 +48,8 @@ impl EndPointsFile {
     }
 }
 
-/// The programs of a group that learn of what is new while they run, from its configuration that runs to a new one,
-/// and whether each has a command for that.
+/// The programs whose end points file is affected by a configuration change, and whether each has a reload
+/// command.
 #[must_use]
 pub fn learning(runs: &GroupConfig, new: &GroupConfig) -> BTreeMap<ResourceName, bool> {
     let learns = |(name, after): (&ResourceName, &ResourceConfig)| {
@@ -61,37 +61,34 @@ pub fn learning(runs: &GroupConfig, new: &GroupConfig) -> BTreeMap<ResourceName,
     new.resources.iter().filter_map(learns).collect()
 }
 
-/// What the file can say.
+/// The attributes that can appear in the file.
 fn told(resource: &ResourceConfig) -> Vec<(&String, &String)> {
     resource.attributes.iter().filter(|(name, _)| !name.eq_ignore_ascii_case(RELOAD)).collect()
 }
 
-/// What is wrong with a template.
+/// An error in a template.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TemplateFault {
-    /// Something stands there that means nothing.
-    #[error("line {line} has `{{{{{name}}}}}`, which means nothing here; there are {known}")]
+    #[error("line {line} has `{{{{{name}}}}}`, which is not a known placeholder; use one of {known}")]
     Unknown {
-        /// In which line, from 1.
+        /// Counted from 1.
         line: usize,
-        /// What stands there.
         name: String,
-        /// What could.
+        /// The valid placeholders.
         known: String,
     },
-    /// It does not end.
-    #[error("line {0} has `{{{{` without `}}}}` behind it")]
+    #[error("line {0} has `{{{{` without a closing `}}}}`")]
     Open(usize),
 }
 
-/// What there is for each address.
+/// Placeholders that repeat their line for each address.
 const PER_ADDRESS: [&str; 2] = ["address", "end_point"];
 const SOCKET: &str = "socket";
 
-/// What a template comes to, with what the resource's programs are told.
+/// Expands a template with the environment of the resource's programs.
 ///
 /// # Errors
-/// When it has something that means nothing.
+/// When a placeholder is unknown or not closed.
 pub fn fill(template: &str, environment: &BTreeMap<String, String>) -> Result<String, TemplateFault> {
     let addresses = environment.get(ADDRESSES).map(String::as_str).unwrap_or_default();
     let addresses: Vec<IpAddr> = addresses.split(' ').filter_map(|address| address.parse().ok()).collect();
@@ -143,16 +140,16 @@ pub fn fill(template: &str, environment: &BTreeMap<String, String>) -> Result<St
     Ok(filled)
 }
 
-/// Whether a template can be filled, as far as that is known before anything runs.
+/// Validates a template, as far as that is possible before the resource runs.
 ///
 /// # Errors
-/// When it has something that means nothing.
+/// When a placeholder is unknown or not closed.
 pub fn check(template: &str, name: &ResourceName, resource: &ResourceConfig) -> Result<(), TemplateFault> {
     let own = resource.attributes.iter().map(|(name, value)| (attribute(name), value.clone()));
     fill(template, &own.chain([(attribute("name"), name.to_string())]).collect()).map(drop)
 }
 
-/// The text before each `{{name}}` of a line, with that name, and what is left; `None` when one does not end.
+/// Splits a line into pairs of text and the placeholder after it; `None` if a placeholder is not closed.
 fn pieces(line: &str) -> Option<Vec<(&str, Option<&str>)>> {
     let (mut pieces, mut rest) = (Vec::new(), line);
     while let Some((text, after)) = rest.split_once("{{") {
@@ -208,10 +205,10 @@ mod tests {
         let fault = |template: &str| fill(template, &told(&[])).unwrap_err().to_string();
         assert_eq!(
             fault("fine\nlisten {{adress}}\n"),
-            "line 2 has `{{adress}}`, which means nothing here; there are `address`, `end_point`, `name`, `port`, \
+            "line 2 has `{{adress}}`, which is not a known placeholder; use one of `address`, `end_point`, `name`, `port`, \
              `server`, `socket`"
         );
-        assert_eq!(fault("{{port\n}}"), "line 1 has `{{` without `}}` behind it");
+        assert_eq!(fault("{{port\n}}"), "line 1 has `{{` without a closing `}}`");
         assert!(fault("{{PORT}}").starts_with("line 1 has `{{PORT}}`"));
     }
 

@@ -1,5 +1,5 @@
-//! What the programs of a resource are told: `CLP_*` variables and `_CRS_*` attributes, by the names
-//! that existing cluster scripts know, so that these run unchanged.
+//! The environment of a resource's programs. It uses the names of CLUSTERPRO (`CLP_*`) and Oracle Clusterware
+//! (`_CRS_*`), so that existing scripts run unchanged.
 
 use std::{
     collections::BTreeMap,
@@ -17,30 +17,26 @@ use crate::{
 /// The variable with the addresses at which a resource can be reached.
 pub const ADDRESSES: &str = "TASUKI_ADDRESSES";
 
-/// What a resource's programs are told.
+/// The context of one call of a resource's programs.
 #[derive(Clone, Debug)]
 pub struct Situation<'a> {
-    /// The group.
     pub group: &'a GroupName,
-    /// Its configuration.
     pub config: &'a GroupConfig,
-    /// The resource.
     pub resource: &'a ResourceName,
-    /// Here.
+    /// This server.
     pub server: &'a ServerName,
-    /// Under which ownership.
     pub epoch: Epoch,
     /// How this ownership began: the stop script sees the event of its start.
     pub event: StartEvent,
-    /// Who ran the group before.
+    /// The group's previous owner.
     pub previous: Option<&'a ServerName>,
-    /// Why it is being stopped, at a stop.
+    /// The reason, if this is a stop.
     pub stopping: Option<&'a Reason>,
-    /// It is stopped to be started again here, for a monitor.
+    /// The stop is part of a restart that a monitor requested.
     pub restarting: bool,
-    /// And with it the whole group.
+    /// That restart covers the whole group.
     pub with_group: bool,
-    /// What follows when this server has stopped.
+    /// The action that follows this server's shutdown.
     pub after: AfterStop,
     /// This server is back after a failure, and another one runs the group.
     pub returned: bool,
@@ -48,7 +44,6 @@ pub struct Situation<'a> {
     pub addresses: Vec<IpAddr>,
 }
 
-/// The variables.
 #[must_use]
 pub fn variables(situation: &Situation<'_>) -> BTreeMap<String, String> {
     let place = situation.config.servers.iter().position(|s| s == situation.server);
@@ -114,13 +109,14 @@ pub fn variables(situation: &Situation<'_>) -> BTreeMap<String, String> {
     variables
 }
 
-/// Addresses, as programs are told of them.
+/// Space-separated addresses.
 #[must_use]
 pub fn in_words(addresses: &[IpAddr]) -> String {
     addresses.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
 }
 
-/// Where a listener listens: the local socket first, so that nobody waits for a network that is gone.
+/// A listener's end points. The local socket comes first, so that clients do not wait for a network that is
+/// down.
 fn end_points(situation: &Situation<'_>) -> Vec<String> {
     let attributes = situation.config.resources.get(situation.resource).map(|resource| &resource.attributes);
     let told = |name: &str| attributes.and_then(|attributes| attributes.get(name));
@@ -130,14 +126,14 @@ fn end_points(situation: &Situation<'_>) -> Vec<String> {
     socket.into_iter().chain(tcp).collect()
 }
 
-/// `_CRS_SVC_NAME` for `svc_name`: what a shell cannot have in a name becomes `_`.
+/// `_CRS_SVC_NAME` for `svc_name`. Characters that a variable name cannot contain become `_`.
 pub(super) fn attribute(name: &str) -> String {
     let letter = |c: char| if c.is_ascii_alphanumeric() { c.to_ascii_uppercase() } else { '_' };
     format!("_CRS_{}", name.chars().map(letter).collect::<String>())
 }
 
-/// The word for why a group is stopped. What only Tasuki knows, as stops by dependencies and
-/// server pools, is an ordinary stop to a script; what follows a failure is a failover.
+/// The value of `CLP_FACTOR`. Reasons that CLUSTERPRO lacks, such as dependencies and server pools, map to an
+/// ordinary stop, and failures map to a failover.
 fn factor(why: &Reason) -> &'static str {
     match why {
         Reason::ClusterStopping => "CLUSTERSHUTDOWN",

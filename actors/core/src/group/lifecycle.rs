@@ -1,23 +1,23 @@
-//! A group on its owner, from the first start to the release.
+//! The state machine of a group on its owner, from the first start to the release.
 //!
 //! ```text
 //!            Begin                      Release                      (all offline)
 //! Waiting ----------> Up (wanted up) ----------> Down (wanted down) ---------------> Released
-//!                      | a resource gives up                | a resource does not stop
+//!                      | retries are used up                | a resource does not stop
 //!                      v                                    v
-//!                     Up, failed (reported; the leader      Down, failed (reported; never released:
-//!                     decides what follows)                 what may still run is not given away)
+//!                     Up, failed (reported; the leader      Down, failed (reported; not released,
+//!                     decides the next step)                because it may still be running)
 //! ```
 //!
-//! The machine never asks for two things of one resource at a time, except that a stop overtakes
-//! a start. Resources that do not depend on each other proceed side by side.
+//! A resource has at most one operation in progress, except that a stop overtakes a start. Independent
+//! resources proceed in parallel.
 //!
-//! While the group is up, a monitor may have some of it restarted: what it found bad and all that
-//! depends on that stop in reverse and start again, and the rest runs on. So does a mirrored disk that
-//! was lost: the files that its programs have open are dead, and stay so (R34).
+//! A monitor may restart part of a running group: its recovery target and that target's dependants stop in
+//! reverse order and start again, while the rest keeps running. A lost mirrored disk restarts its dependants
+//! in the same way, because their open files never recover (R34).
 //!
-//! Nothing is given up for good that can pass: after a pause that grows, what has failed is tried again
-//! here, and where nothing would be interrupted by a move every server gets its turn again.
+//! A failure that may be transient is retried indefinitely, with back-off. If no running program would be
+//! interrupted, the other servers are tried again too.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -49,46 +49,48 @@ enum Phase {
     Released,
 }
 
-/// What is known here of one monitor whose recovery target is in the group.
+/// The local state of a monitor whose recovery target is in the group.
 #[derive(Clone, Debug, Default)]
 struct Findings {
     /// Restarts used here.
     restarts: u32,
-    /// The registry has counters that start again once what it watches is steady.
+    /// The registry has counters to reset once the targets are stable.
     counted: bool,
-    /// It has found something bad and has not yet said that it is well.
+    /// It has reported a failure, and no recovery since.
     bad: bool,
-    /// What its recovery mends here; nothing until its first finding, and then all counts.
+    /// The resources that it recovers. Empty until its first failure, which means all of them.
     targets: Vec<ResourceName>,
-    /// A new finding that stands and came while something else was going on: acted on after that.
+    /// A persistent failure (detail, restart limit) that arrived during another operation and is handled
+    /// after it.
     waits: Option<(String, u32)>,
-    /// When it last found something bad, or was mended.
+    /// The time of its last failure or recovery.
     last: Timestamp,
 }
 
 /// One group on its owner.
 #[derive(Clone, Debug)]
 pub struct Lifecycle {
-    /// By which it runs: of what runs, what it was started as.
+    /// The effective configuration: a running resource keeps the settings that it was started with.
     config: GroupConfig,
-    /// As the registry has it.
+    /// The configuration in the registry.
     wanted: GroupConfig,
     server: ServerName,
     order: Order,
     phase: Phase,
     resources: BTreeMap<ResourceName, Resource>,
     monitors: BTreeMap<MonitorName, Findings>,
-    /// What a monitor, the loss of a disk or a new configuration stops, until all of it has stopped.
+    /// The resources being stopped for a monitor, a lost disk or a configuration change. Cleared once all
+    /// have stopped.
     restart: BTreeSet<ResourceName>,
     failed: Option<FailedResource>,
-    /// When what was given up on is tried again.
+    /// The time of the next attempt after retries were used up.
     again: Option<Timestamp>,
-    /// What was told last of what is missing here.
+    /// The missing prerequisite that was reported last.
     told: Option<(ResourceName, String)>,
 }
 
 impl Lifecycle {
-    /// A group that `server` has come to own; `failures` are the counters so far.
+    /// A group newly assigned to `server`, with its failure counters so far.
     #[must_use]
     pub fn new(config: GroupConfig, server: &ServerName, failures: &Failures, now: Timestamp) -> Self {
         let resources = config.resources.keys().map(|name| {
@@ -118,9 +120,8 @@ impl Lifecycle {
         }
     }
 
-    /// Also remembers how often resources failed here before this ownership, so that
-    /// FAILURE_INTERVAL goes on through a failover and back; `wall` is what people's clock says
-    /// at `now`.
+    /// Loads this server's failures from earlier ownerships, so that FAILURE_INTERVAL spans a failover and
+    /// failback. `wall` is the wall-clock time at `now`.
     #[must_use]
     pub fn remembering(
         mut self,
@@ -140,7 +141,6 @@ impl Lifecycle {
         self
     }
 
-    /// The group's state in the words that operators read.
     #[must_use]
     pub fn state(&self) -> GroupState {
         let online = || self.resources.values().all(Resource::is_up);
@@ -154,28 +154,26 @@ impl Lifecycle {
         }
     }
 
-    /// The failure that was given up on.
+    /// The failure that local recovery gave up on.
     #[must_use]
     pub fn failed(&self) -> Option<&FailedResource> {
         self.failed.as_ref()
     }
 
-    /// Every resource with its state and what there is to say about it.
+    /// Every resource with its state and status detail.
     pub fn resources(&self) -> impl Iterator<Item = (&ResourceName, ResourceState, &str)> {
         self.resources
             .iter()
             .map(|(name, r)| (name, r.state, r.missing.as_ref().unwrap_or(&r.detail).as_str()))
     }
 
-    /// When what was given up on is tried again by itself; never, where nothing was given up on, or for
-    /// good.
+    /// The time of the next automatic attempt; `None` if the group has not failed, or has failed permanently.
     #[must_use]
     pub fn next_try(&self) -> Option<Timestamp> {
         self.again.filter(|_| self.failed.is_some())
     }
 
-    /// When it has something to do without anything else happening: the next try of a resource here, or
-    /// the end of the patience with one whose check does not succeed.
+    /// The next timer: a resource's retry, or the deadline for its first successful check.
     #[must_use]
     pub fn due(&self) -> Option<Timestamp> {
         self.resources.values().filter_map(|r| r.due.or(r.patience)).min().filter(|_| self.phase == Phase::Up)
@@ -187,20 +185,20 @@ impl Lifecycle {
         self.resources.get(resource).is_some_and(Resource::settles)
     }
 
-    /// Whether it is being stopped to be started again here, for a monitor.
+    /// Whether it is being stopped for a local restart.
     #[must_use]
     pub fn is_restarting(&self, resource: &ResourceName) -> bool {
         self.restart.contains(resource)
     }
 
-    /// Whether a monitor has the whole group stopped to be started again here.
+    /// Whether a monitor is restarting the whole group.
     #[must_use]
     pub fn restarts_whole_group(&self) -> bool {
         let whole = |found: &Findings| found.bad && found.targets.len() == self.resources.len();
         self.resources.len() > 1 && !self.restart.is_empty() && self.monitors.values().any(whole)
     }
 
-    /// The configuration as it is wanted; some of what runs may be of an earlier one.
+    /// The latest configuration. Running resources may still use an earlier one.
     #[must_use]
     pub fn wanted(&self) -> &GroupConfig {
         &self.wanted
@@ -218,7 +216,6 @@ impl Lifecycle {
         &self.order
     }
 
-    /// Takes one event.
     pub fn on(&mut self, event: Event, now: Timestamp) -> Vec<Action> {
         let mut actions = Vec::new();
         match event {
@@ -249,8 +246,8 @@ impl Lifecycle {
             }
             Event::LearnsByAStart(name) if self.is_wanted_up(&name) => self.learns_by_a_start(&name),
             Event::Release if matches!(self.phase, Phase::Up | Phase::Waiting) => {
-                // Released before it was begun: what runs is not known, so everything is stopped.
-                // What did not stop when a monitor restarted it is tried again.
+                // If released before `Begin`, the resources' states are unknown, so all are stopped. A stop
+                // that failed during a monitor's restart is retried.
                 let waiting = self.phase == Phase::Waiting;
                 for resource in self.resources.values_mut() {
                     if waiting || resource.state == ResourceState::OfflineFailure {
@@ -319,7 +316,7 @@ impl Lifecycle {
             }
             Event::Reset => {
                 self.reset();
-                // An operator has looked at it: what was given up on is tried now.
+                // An operator's reset retries a failed group at once.
                 if self.failed.is_none() {
                     return Vec::new();
                 }
@@ -334,7 +331,7 @@ impl Lifecycle {
                     return actions;
                 }
             }
-            _ => return Vec::new(), // late answers about what is no longer so
+            _ => return Vec::new(), // a stale result
         }
         match self.phase {
             Phase::Up => {

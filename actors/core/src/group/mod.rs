@@ -1,4 +1,4 @@
-//! One failover group on its owner: which resource to start or stop next.
+//! The logic of a group on its owner: start and stop order, recovery, configuration changes and cleanup.
 
 pub mod changes;
 pub mod cleanup;

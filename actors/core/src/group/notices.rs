@@ -1,8 +1,9 @@
-//! What an agent whose instances have roles hears of the others: before and after each start, stop, promotion and
-//! demotion of one of them.
+//! OCF notifications for promotable agents: before and after each start, stop, promotion and demotion of an
+//! instance.
 //!
-//! Nobody tells an agent on another server. Each server sees in the registry what is about to be done, has its own
-//! instance's agent hear of it, and notes that it has. Whoever is about to do it waits for these notes.
+//! No server calls another server's agent. Each sees the pending operation in the registry, notifies its own
+//! instance, and acknowledges that in a registry note. The server that performs the operation waits for these
+//! notes.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,16 +18,12 @@ use crate::{
     },
 };
 
-/// What is done to an instance, in the words of the agents' contract.
+/// An operation on an instance, as OCF names it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Operation {
-    /// It is started.
     Start,
-    /// It is stopped.
     Stop,
-    /// It is given the promoted role.
     Promote,
-    /// That is taken from it.
     Demote,
 }
 
@@ -44,20 +41,20 @@ impl Operation {
         }
     }
 
-    /// Whether it is done to an instance as a whole, whose agent then has no time to hear of it.
+    /// Whether it starts or stops the instance itself, which then gets no notification of it.
     fn is_whole(self) -> bool {
         matches!(self, Self::Start | Self::Stop)
     }
 }
 
-/// Something that is done to the instance on one server.
+/// An operation on the instance of one server.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RoleChange {
     /// What.
     pub operation: Operation,
     /// Where.
     pub server: ServerName,
-    /// Under which ownership: another one is another change.
+    /// The ownership epoch, which distinguishes repeated operations.
     pub epoch: Epoch,
 }
 
@@ -67,13 +64,13 @@ impl fmt::Display for RoleChange {
     }
 }
 
-/// The name under which servers note of what their instances' agents have heard.
+/// The name of the note in which servers acknowledge notifications.
 #[must_use]
 pub fn heard_name(resource: &str) -> String {
     format!("heard-{resource}")
 }
 
-/// An instance of a resource, or its promoted role, as the owner of its group says.
+/// An instance or its promoted role, as reported by its group's owner.
 struct Instance<'a> {
     server: &'a ServerName,
     epoch: Epoch,
@@ -101,7 +98,7 @@ impl State {
         self.groups.values().filter_map(of_group)
     }
 
-    /// What is being done now to the instances of a resource.
+    /// The operations in progress on a resource's instances.
     #[must_use]
     pub fn role_changes(&self, resource: &str) -> BTreeSet<RoleChange> {
         let change = |instance: Instance<'_>| {
@@ -117,15 +114,15 @@ impl State {
         self.instances(resource).filter_map(change).collect()
     }
 
-    /// Whether the instance on a server is being promoted or demoted. How it does meanwhile says nothing: some agents
-    /// start another program for that.
+    /// Whether the instance on a server is being promoted or demoted. Its checks mean nothing meanwhile,
+    /// because some agents restart the program for that.
     #[must_use]
     pub fn changes_role(&self, resource: &str, server: &ServerName) -> bool {
         let mut changes = self.role_changes(resource).into_iter();
         changes.any(|change| !change.operation.is_whole() && change.server == *server)
     }
 
-    /// Whether the agents of all instances have heard that this is about to be done.
+    /// Whether all running instances have acknowledged the pre-notification of a change.
     #[must_use]
     pub fn all_have_heard(&self, resource: &str, change: &RoleChange) -> bool {
         let noted = self.notes.get(&heard_name(resource)).map(|item| &item.value.servers);
@@ -140,8 +137,9 @@ impl State {
         concerned.all(|server| !is_there(server) || has_heard(server))
     }
 
-    /// What an agent is told besides the roles that there are: what is done, and to whom. A promotion may take the role
-    /// over `from` the server that has given it up; where that one gets it back, it has all the data still.
+    /// The notification variables for a change. `from` is the server that gave up the promoted role, so that
+    /// a promotion is presented as a switchover. If that server gets the role back, it still has all the
+    /// data.
     #[must_use]
     pub fn told_of_change(
         &self,
@@ -153,7 +151,7 @@ impl State {
         let mut all = self.role_changes(resource);
         all.insert(change.clone());
         let (mut up, mut promoted) = self.roles(resource);
-        // What is about to be stopped or demoted is up, or promoted, until that is done.
+        // An instance counts as active, or promoted, until its stop or demotion has finished.
         for change in all.iter().filter(|_| !is_over) {
             match change.operation {
                 Operation::Stop => drop(up.insert(&change.server)),
@@ -161,7 +159,7 @@ impl State {
                 Operation::Start | Operation::Promote => {}
             }
         }
-        // Who starts meanwhile hears nothing of a promotion, and what is promoted must not wait for its word.
+        // Omit starting instances: they miss the promotion, and the promoted instance must not wait for them.
         let promotes = change.operation == Operation::Promote;
         let belongs = |one: &&RoleChange| !promotes || one.operation != Operation::Start;
         let mut plan: BTreeSet<(Operation, &ServerName)> =
@@ -175,7 +173,7 @@ impl State {
         self.told(resource, (when, change.operation), &plan, &up, &promoted)
     }
 
-    /// Whether the instance on a server is the promoted one, and nobody is about to change that.
+    /// Whether the instance on a server is promoted, with no role change in progress.
     #[must_use]
     pub fn has_role(&self, resource: &str, server: &ServerName) -> bool {
         self.instances(resource).any(|one| {
@@ -187,8 +185,8 @@ impl State {
         })
     }
 
-    /// What an agent is told whose instance on a server has failed: that it is to be stopped and started again there,
-    /// and demoted before and promoted after that where it has this role. Some mend it as soon as they hear of that.
+    /// The notification variables for a failed instance: a stop and a start on the same server, plus a
+    /// demotion and a promotion if it has the role. Some agents recover the instance on this notification.
     #[must_use]
     pub fn told_of_recovery(
         &self,
@@ -207,7 +205,7 @@ impl State {
         self.told(resource, ("pre", first), &plan, &up, &promoted)
     }
 
-    /// The lists of the agents' contract.
+    /// Builds the `OCF_RESKEY_CRM_meta_notify_*` variables.
     fn told(
         &self,
         resource: &str,
@@ -250,7 +248,7 @@ impl State {
         told.into_iter().map(|(name, value)| (format!("OCF_RESKEY_CRM_meta_notify_{name}"), value)).collect()
     }
 
-    /// Whether what was being done has come to that.
+    /// Whether a change has taken effect.
     fn is_done(&self, resource: &str, change: &RoleChange) -> bool {
         let (up, promoted) = self.roles(resource);
         match change.operation {
@@ -262,31 +260,31 @@ impl State {
     }
 }
 
-/// What one instance's agent hears next.
+/// The next notification for one instance's agent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Notice {
-    /// This is about to be done.
+    /// A pre-notification.
     Before(RoleChange),
-    /// This has been done.
+    /// A post-notification.
     After(RoleChange),
-    /// This came to nothing: the agent hears no more of it.
+    /// The change failed or was abandoned; the agent is not notified.
     Over(RoleChange),
 }
 
-/// What one instance's agent has heard.
+/// The notifications that one instance's agent has received.
 #[derive(Clone, Debug, Default)]
 pub struct Heard {
     before: BTreeSet<RoleChange>,
-    /// Whose promotion it has heard of: it follows that one.
+    /// The promoted server that it was last notified of.
     follows: Option<ServerName>,
-    /// Who had the role and was demoted, since when nobody has been promoted.
+    /// The server that was demoted, until another is promoted.
     demoted: Option<ServerName>,
-    /// Whose promotion has come to nothing since.
+    /// The servers whose promotion has failed since then.
     refused: BTreeSet<ServerName>,
 }
 
 impl Heard {
-    /// What it hears next, on `server`.
+    /// The next notification for the instance on `server`.
     #[must_use]
     pub fn next(&self, state: &State, resource: &str, server: &ServerName) -> Option<Notice> {
         let now = state.role_changes(resource);
@@ -298,7 +296,7 @@ impl Heard {
         if let Some(new) = now.into_iter().find(|one| !self.before.contains(one) && !own(one)) {
             return Some(Notice::Before(new));
         }
-        // Also where it was not up when that was done.
+        // Also notify an instance that was down at the time of the promotion.
         let promoted =
             state.instances(resource).find(|one| one.is_role && one.state == ResourceState::Online)?;
         (self.follows.as_ref() != Some(promoted.server)).then(|| {
@@ -307,7 +305,7 @@ impl Heard {
         })
     }
 
-    /// It has heard this; or it will not, and everybody goes on. Says whether what is to be noted has changed.
+    /// Records a notification as delivered or skipped. Returns whether the acknowledgement note has changed.
     pub fn heard(&mut self, notice: &Notice) -> bool {
         match notice {
             Notice::Before(change) => return self.before.insert(change.clone()),
@@ -315,7 +313,7 @@ impl Heard {
                 (self.follows, self.demoted) = (Some(change.server.clone()), None);
             }
             Notice::After(change) if change.operation != Operation::Start => {
-                // A promotion that has failed is followed by a demotion too, which hands nothing over.
+                // A failed promotion is also followed by a demotion, which is no switchover.
                 let had_role = self.follows.take_if(|follows| *follows == change.server);
                 if had_role.is_some() && change.operation == Operation::Demote {
                     (self.demoted, self.refused) = (had_role, BTreeSet::new());
@@ -330,14 +328,15 @@ impl Heard {
         self.before.remove(change)
     }
 
-    /// From whom a promotion on this server takes the role over. An agent may refuse that when it lacks some of the other's
-    /// data. Where its turn comes again, the other one could not take the role back, and counts as lost.
+    /// The server from which a promotion on `to` takes over the role. An agent may refuse a switchover if it
+    /// lacks some of that server's data. If it is asked again, the old primary could not take the role back,
+    /// and counts as lost.
     #[must_use]
     pub fn hands_over(&self, to: &ServerName) -> Option<&ServerName> {
         self.demoted.as_ref().filter(|_| !self.refused.contains(to))
     }
 
-    /// What is noted of it; nothing when there is nothing to wait for.
+    /// The value of the acknowledgement note; `None` if no change is pending.
     #[must_use]
     pub fn noted(&self) -> Option<String> {
         let all: Vec<String> = self.before.iter().map(ToString::to_string).collect();

@@ -8,15 +8,14 @@ use crate::{
     types::{OcfAgent, Rank},
 };
 
-/// Who depends on whom. Without a list of its own a resource follows the default: by the
-/// [rank](crate::types::Rank) of its type (C7).
+/// The dependency graph of a group. A resource without `depends_on` is ordered by the
+/// [rank](crate::types::Rank) of its type.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Order {
     needs: BTreeMap<ResourceName, BTreeSet<ResourceName>>,
 }
 
 impl Order {
-    /// The order within a group.
     #[must_use]
     pub fn of(group: &GroupConfig) -> Self {
         let needs = group.resources.iter().map(|(name, resource)| {
@@ -26,8 +25,8 @@ impl Order {
                     .resources
                     .iter()
                     .filter(|(_, other)| {
-                        // A resource that names this kind of order itself is left out of the default,
-                        // so that the two cannot make a circle.
+                        // Resources with `depends_on` are left out of the default order, so that the two
+                        // cannot form a cycle.
                         other.depends_on.is_none() && other.kind.facts().rank < resource.kind.facts().rank
                     })
                     .map(|(other, _)| other.clone())
@@ -68,12 +67,12 @@ impl Order {
         all
     }
 
-    /// What must be online before `resource` starts.
+    /// The resources that must be online before `resource` starts.
     pub fn needs(&self, resource: &ResourceName) -> impl Iterator<Item = &ResourceName> {
         self.needs.get(resource).into_iter().flatten()
     }
 
-    /// What must be offline before `resource` stops.
+    /// The resources that must be offline before `resource` stops.
     pub fn needed_by<'a>(&'a self, resource: &'a ResourceName) -> impl Iterator<Item = &'a ResourceName> {
         self.needs.iter().filter(move |(_, needs)| needs.contains(resource)).map(|(name, _)| name)
     }
@@ -93,7 +92,7 @@ impl Order {
         all
     }
 
-    /// A circle of dependencies, if there is one: the resources along it, the first again at the end.
+    /// A dependency cycle, if there is one, with its first resource repeated at the end.
     #[must_use]
     pub fn circle(&self) -> Option<Vec<ResourceName>> {
         let mut done = BTreeSet::new();
@@ -122,7 +121,7 @@ impl Order {
         }
         path.push(at.clone());
         for next in self.needs(at) {
-            // `done` may hold what is still on the path: the circle is found all the same.
+            // `done` also holds nodes on the current path, so check the path first.
             if path.contains(next) || !done.contains(next) {
                 let circle = self.walk(next, path, done);
                 if circle.is_some() {

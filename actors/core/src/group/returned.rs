@@ -1,4 +1,5 @@
-//! A server is back after a failure: what is to be done there for groups that run elsewhere by now.
+//! Decides which `recover` commands are due on a server that returns after a failure, for groups that now run
+//! elsewhere.
 
 use crate::{
     config::{ExecConfig, ResourceKind},
@@ -6,18 +7,18 @@ use crate::{
     registry::{State, state::GroupEntry},
 };
 
-/// What a group asks of a server that is back.
+/// Whether a group's `recover` commands are due on a server that has returned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Turn {
-    /// Nobody has it yet: it may come back here.
+    /// Undecided: the group has no owner, and may come back here.
     Open,
     /// Another server runs it: its `recover` commands are due here.
     Elsewhere,
-    /// Nothing.
+    /// Nothing is due.
     None,
 }
 
-/// Whose turn it is. Instances of a resource run side by side: only the one that was here counts.
+/// Of a resource's instances, only the one that last ran on this server counts.
 #[must_use]
 pub fn turn(entry: &GroupEntry, server: &ServerName) -> Turn {
     let Some(config) = entry.config.as_ref().map(|config| &config.value) else { return Turn::None };
@@ -31,7 +32,7 @@ pub fn turn(entry: &GroupEntry, server: &ServerName) -> Turn {
     }
 }
 
-/// The programs of a group that have something to do on a server that is back.
+/// The programs of a group that have a `recover` command.
 pub fn recovering<'a>(
     state: &'a State,
     group: &GroupName,

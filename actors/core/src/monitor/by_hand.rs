@@ -1,4 +1,4 @@
-//! Where an operator can say that a monitor fails.
+//! The servers on which an operator can inject a monitor failure.
 
 use super::concerns;
 use crate::{
@@ -6,7 +6,8 @@ use crate::{
     registry::{State, state::MonitorEntry},
 };
 
-/// Of the servers on which it looks those that run what its recovery mends, or all of them when none does.
+/// The servers on which the monitor is active and its recovery target runs; if there are none, all on which
+/// it is active.
 #[must_use]
 pub fn can_fail_on(state: &State, entry: &MonitorEntry) -> Vec<ServerName> {
     let looking = || {

@@ -1,4 +1,4 @@
-//! What the recovery of a finding mends on the server that found it.
+//! Resolves a monitor's recovery target to the resources on one server.
 
 use crate::{
     config::{MonitorConfig, MonitorKind, RecoveryTarget},
@@ -6,9 +6,9 @@ use crate::{
     registry::State,
 };
 
-/// The units that `server` owns and that the monitor's recovery concerns, each with its resources.
-/// Nothing where the server owns none of them: a bad ping on a standby moves nothing. A unit that
-/// is being released is left alone, and so is what a monitor only shows.
+/// The units of `server` that the monitor recovers, each with the affected resources. Empty if the server
+/// owns none, so a failed ping on a passive server moves nothing. Also excludes units that are being
+/// released, and monitors without a recovery action.
 #[must_use]
 pub fn concerns(
     state: &State,
@@ -21,7 +21,7 @@ pub fn concerns(
     concerned(state, monitor, server)
 }
 
-/// The same, whether or not anything follows.
+/// Like [`concerns`], but also for monitors without a recovery action.
 pub(super) fn concerned(
     state: &State,
     monitor: &MonitorConfig,
@@ -35,13 +35,14 @@ pub(super) fn concerned(
     concerned.filter(|(_, resources)| !resources.is_empty()).collect()
 }
 
-/// Whether nothing follows what it finds. The end of a program is always a matter of its unit; and what is outside
-/// is looked at on other servers for whom it concerns, also where only a monitor of several counts it.
+/// Whether the monitor only reports. That never holds for a `pid` monitor, since a program's exit always
+/// affects its unit, nor for an external one, which other servers must cross-check even if only a `multi`
+/// monitor uses it.
 fn only_shows(monitor: &MonitorConfig) -> bool {
     monitor.recovery.is_nothing() && monitor.kind != MonitorKind::Pid && !monitor.kind.is_outside()
 }
 
-/// Whether the monitor's recovery mends something of a unit, wherever that runs.
+/// Whether the monitor's recovery target includes a resource of a unit, on any server.
 pub(super) fn mends(state: &State, monitor: &MonitorConfig, unit: &GroupName) -> bool {
     !mended(state, monitor, unit).is_empty()
 }

@@ -1,8 +1,8 @@
-//! What a finding about the outside is worth: a router that nobody reaches is no reason to move anything.
+//! Cross-checks the failure of an external target: a router that no server reaches is no reason to fail over.
 //!
-//! A server that finds the outside bad and runs what that concerns asks the others by its report. Each that
-//! could run it looks at once, and says anew how it is there ([`asks`]). The finding counts where one of them
-//! is better off ([`elsewhere`]); where all find the same, nothing is stopped, and nothing is counted.
+//! The owner's failure report acts as a request to the other servers of the group. Each probes at once and
+//! reports again ([`asks`]). The failure counts only if one of them is healthy ([`elsewhere`]). If all of
+//! them fail, nothing is stopped or counted.
 
 use std::collections::BTreeSet;
 
@@ -16,20 +16,19 @@ use crate::{
     },
 };
 
-/// How the others that could run a group find what a server finds bad.
+/// The result of the cross-check on a group's other servers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Elsewhere {
-    /// Not all of them have looked since.
+    /// Not all of them have probed since the failure.
     Open,
-    /// It is well on one of them.
+    /// The probe succeeds on one of them.
     Better,
-    /// It is as bad on all of them, or there is none.
+    /// It fails on all of them, or there are none.
     Nowhere,
 }
 
-/// Whether `group` would be better off elsewhere than on `server`, as far as this monitor sees. Who has not
-/// said anything when the waiting is `over` counts as well off: an older program does not know that it is
-/// asked.
+/// Whether this monitor is healthy on another server of `group`. Once the wait is `over`, a server that has
+/// not answered counts as healthy, because older versions do not know that they are asked.
 #[must_use]
 pub fn elsewhere(
     state: &State,
@@ -46,7 +45,7 @@ pub fn elsewhere(
         let fresh = here.zip(report).is_some_and(|(here, there)| there.modified > here.modified);
         match report.map(|report| report.value.state) {
             Some(MonitorState::Error) => {}
-            // It is not to look: nothing is known to be wrong there.
+            // The monitor does not run there, so no failure is known.
             _ if !looks(entry, other) => return Elsewhere::Better,
             Some(MonitorState::Normal | MonitorState::Caution) if fresh => return Elsewhere::Better,
             _ if over => return Elsewhere::Better,
@@ -56,7 +55,8 @@ pub fn elsewhere(
     if open { Elsewhere::Open } else { Elsewhere::Nowhere }
 }
 
-/// The servers that find the outside bad, run what that concerns, and could hand it to `me`.
+/// The servers that need a cross-check from `me`: their probe fails, and they own an affected group that `me`
+/// could take.
 #[must_use]
 pub fn asks(state: &State, monitor: &MonitorName, me: &ServerName) -> BTreeSet<ServerName> {
     let Some(entry) = state.monitors.get(monitor).filter(|entry| entry.config.value.kind.is_outside()) else {
@@ -72,7 +72,7 @@ pub fn asks(state: &State, monitor: &MonitorName, me: &ServerName) -> BTreeSet<S
     asks.map(|(server, _)| server.clone()).collect()
 }
 
-/// Whether a monitor of the outside whose recovery concerns a group finds it bad on a server.
+/// Whether a monitor of an external target that affects a group is failing on a server.
 #[must_use]
 pub fn is_bad_for(state: &State, group: &GroupName, server: &ServerName) -> bool {
     state.monitors.values().any(|entry| {
@@ -87,7 +87,7 @@ fn looks(entry: &MonitorEntry, server: &ServerName) -> bool {
     only.is_empty() || only.contains(server)
 }
 
-/// The other servers of a group's list that take part.
+/// The other servers in a group's list that could take it over.
 fn others<'a>(
     state: &'a State,
     group: &GroupName,

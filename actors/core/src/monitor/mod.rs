@@ -1,14 +1,14 @@
-//! One monitor on one server: when it looks, and what follows from what it sees.
+//! Monitors: when they probe, and what follows from the results.
 //!
-//! | module | what it answers |
+//! | module | purpose |
 //! |---|---|
-//! | [`watch`] | when to look next, what state that gives, when it is a finding |
-//! | [`summary`] | the state of a monitor over all servers |
-//! | [`concerns`] | what the recovery of a finding on a server mends |
-//! | [`elsewhere`] | whether a finding about the outside is worth a move |
-//! | [`multi`] | what several monitors find together |
-//! | [`by_hand`] | where an operator can say that it fails |
-//! | [`order`] | what is to be looked at, as data |
+//! | [`watch`] | the state machine of one monitor on one server |
+//! | [`summary`] | a monitor's state over all servers |
+//! | [`concerns`] | the resources that a monitor recovers on a server |
+//! | [`elsewhere`] | the cross-check of an external failure on other servers |
+//! | [`multi`] | monitors that combine other monitors |
+//! | [`by_hand`] | where an operator can inject a failure |
+//! | [`order`] | probe requests and results |
 
 mod by_hand;
 mod concerns;

@@ -1,5 +1,5 @@
-//! A monitor of other monitors: it has found something when enough of them have on the same server. Nobody looks
-//! for it: what they found is in the registry.
+//! The `multi` monitor, which fails when enough of its member monitors fail on the same server. It runs no
+//! probe, and reads their reports from the registry.
 
 use super::{
     concerns::{concerned, concerns},
@@ -15,10 +15,10 @@ use crate::{
     },
 };
 
-/// Its kind, as the table of looks has it.
+/// Its name in the table of probe kinds.
 pub const MULTI: &str = "multi";
 
-/// The monitors that it counts; nothing for one of another kind.
+/// The member monitors; empty for other kinds.
 pub fn counted(kind: &MonitorKind) -> impl Iterator<Item = MonitorName> {
     settings(kind).into_iter().flat_map(|what| what.names("monitors").map(MonitorName::new))
 }
@@ -30,14 +30,14 @@ fn settings(kind: &MonitorKind) -> Option<&TypedConfig> {
     }
 }
 
-/// When one of the monitors that it counts said something last.
+/// The revision of the members' latest report.
 #[must_use]
 pub fn last_said(state: &State, config: &MonitorConfig) -> Option<Revision> {
     let entries = counted(&config.kind).filter_map(|name| state.monitors.get(&name));
     entries.flat_map(|entry| entry.reports.values()).map(|report| report.modified).max()
 }
 
-/// What the others found on `server`, taken together; nothing for a monitor of another kind.
+/// The combined result of the members on `server`; `None` for other kinds.
 #[must_use]
 pub fn together(
     state: &State,
@@ -61,10 +61,10 @@ pub fn together(
     let least = what.number("least").and_then(|least| usize::try_from(least).ok()).unwrap_or(all);
     Some(match () {
         () if bad.len() >= least => {
-            Err(LookError::Failed(format!("{} of {all} are bad: {}", bad.len(), bad.join("; "))))
+            Err(LookError::Failed(format!("{} of {all} have failed: {}", bad.len(), bad.join("; "))))
         }
         () if bad.len() + open.len() >= least => {
-            Err(LookError::Late(format!("nothing is known yet of {}", open.join(", "))))
+            Err(LookError::Late(format!("no result yet from {}", open.join(", "))))
         }
         () => Ok(LookAnswer::default()),
     })
@@ -93,12 +93,12 @@ fn found(
     if !entry.config.value.kind.is_outside() {
         return bad;
     }
-    // A router that nobody reaches is no reason here either.
+    // A router that no server reaches does not count here either.
     let units = concerned(state, config, server).into_iter().map(|(unit, _)| unit);
     let known = concerns(state, &entry.config.value, server);
     let units: Vec<Elsewhere> = units
         .map(|unit| {
-            // Others are asked only where it is a matter of that monitor too.
+            // Other servers cross-check only for units that the member monitor itself recovers.
             let nobody_is_asked = known.iter().all(|(other, _)| *other != unit);
             elsewhere(state, name, &unit, server, nobody_is_asked)
         })
@@ -191,9 +191,9 @@ mod tests {
         assert_eq!(found(&story, None), "well");
         says(&mut story, "disk", "kiki", Error);
         assert_eq!(found(&story, Some(2)), "well");
-        assert_eq!(found(&story, Some(1)), "1 of 3 are bad: disk: disk is Error");
+        assert_eq!(found(&story, Some(1)), "1 of 3 have failed: disk: disk is Error");
         says(&mut story, "link", "kiki", Error);
-        assert_eq!(found(&story, Some(2)), "2 of 3 are bad: disk: disk is Error; link: link is Error");
+        assert_eq!(found(&story, Some(2)), "2 of 3 have failed: disk: disk is Error; link: link is Error");
         assert_eq!(found(&story, None), "well", "all of them");
     }
 
@@ -202,7 +202,7 @@ mod tests {
         let mut story = begin();
         says(&mut story, "disk", "kiki", Error);
         says(&mut story, "link", "kiki", Unknown);
-        assert_eq!(found(&story, Some(2)), "nobody could look: nothing is known yet of link, gateway");
+        assert_eq!(found(&story, Some(2)), "the probe could not run: no result yet from link, gateway");
         says(&mut story, "link", "kiki", Unused);
         says(&mut story, "gateway", "kiki", Normal);
         assert_eq!(found(&story, Some(2)), "well");
@@ -216,13 +216,16 @@ mod tests {
         }
         says(&mut story, "gateway", "lala", Normal);
         says(&mut story, "gateway", "kiki", Error);
-        assert!(found(&story, Some(1)).starts_with("nobody could look"), "the others have not looked again");
+        assert!(
+            found(&story, Some(1)).starts_with("the probe could not run"),
+            "the others have not looked again"
+        );
         for server in ["lala", "momo"] {
             says(&mut story, "gateway", server, Error);
         }
         assert_eq!(found(&story, Some(1)), "well");
         says(&mut story, "gateway", "lala", Normal);
-        assert_eq!(found(&story, Some(1)), "1 of 3 are bad: gateway: gateway is Error");
+        assert_eq!(found(&story, Some(1)), "1 of 3 have failed: gateway: gateway is Error");
     }
 
     #[test]

@@ -1,5 +1,5 @@
-//! One look, as data: its kind by name, with its values. Whoever looks knows the kinds; nothing on the way
-//! there does, so that a new one changes nothing on the way.
+//! Probe requests and results. A request names its kind and carries its values, so only the code that runs
+//! probes needs to know the kinds.
 
 use std::{collections::BTreeMap, net::IpAddr, path::PathBuf, time::Duration};
 
@@ -13,55 +13,52 @@ use crate::{
     types::FLOATING_IP,
 };
 
-/// What is looked at, and how.
+/// A request for one probe.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LookOrder {
-    /// The kind of look, such as `ip`, with its values.
+    /// The kind of probe, such as `ip`, with its values.
     pub what: TypedConfig,
-    /// What an `exec` look runs.
+    /// The program of an `exec` probe.
     pub program: Option<Program>,
-    /// How long it may take.
+    /// The timeout.
     #[serde(with = "millis")]
     pub limit: Duration,
-    /// Whether this server may go on hangs on it: who renews the lease looks itself.
+    /// The lease depends on this probe, so the process that renews the lease runs it itself.
     pub for_lease: bool,
 }
 
-/// What came of a look that went well, or of a program's, which says more than that.
+/// The result of a successful probe, or of a program that ran to its end.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LookAnswer {
-    /// 0 when all is well; otherwise the program's exit code.
+    /// 0 on success; otherwise the program's exit code.
     pub code: i32,
     /// The first line that it printed.
     pub first_line: String,
 }
 
-/// Why a look did not go well.
+/// Why a probe did not succeed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum LookError {
-    /// What it looks at is not well, or did not say in time that it is.
+    /// The target is unhealthy, or timed out.
     #[error("{0}")]
     Failed(String),
-    /// It cannot be looked at as it is configured.
+    /// The probe cannot run with this configuration.
     #[error("{0}")]
     NotRun(String),
-    /// Nobody could look just now: that says nothing about what was to be looked at.
-    #[error("nobody could look: {0}")]
+    /// The probe could not run just now. This says nothing about the target.
+    #[error("the probe could not run: {0}")]
     Late(String),
 }
 
-/// A program that only looks: a monitor's, or a resource's check.
+/// The program of a monitor or of a resource's check.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Program {
     /// Program and arguments.
     pub command: Vec<String>,
-    /// Runs as this user; as Tasuki's own otherwise.
+    /// By default Tasuki's own user.
     pub user: Option<String>,
-    /// Working directory.
     pub directory: Option<PathBuf>,
-    /// Its nice value.
     pub nice: i8,
-    /// Its environment.
     pub environment: BTreeMap<String, String>,
 }
 
@@ -78,22 +75,21 @@ impl LookOrder {
         Self { what, program: None, limit, for_lease: false }
     }
 
-    /// What a program says.
+    /// Runs a program.
     #[must_use]
     pub fn exec(program: Program, limit: Duration) -> Self {
         let what = TypedConfig { name: "exec".into(), values: BTreeMap::new(), per_server: BTreeMap::new() };
         Self { what, program: Some(program), limit, for_lease: false }
     }
 
-    /// The kind of look.
     #[must_use]
     pub fn kind(&self) -> &str {
         self.what.name.as_str()
     }
 }
 
-/// What `server` is to look at for this monitor; `None` for what the node knows without a look: how a
-/// process has ended, how a mirrored disk is.
+/// The probe that `server` runs for this monitor; `None` if the node needs none, as for a process exit or the
+/// state of a mirrored disk.
 #[must_use]
 pub fn order(
     state: &State,
@@ -132,7 +128,7 @@ pub fn order(
     }
 }
 
-/// What the floating address that a monitor watches is on a server.
+/// The monitor's target floating IP address on a server.
 fn address_of_target(state: &State, config: &MonitorConfig, server: &ServerName) -> Option<IpAddr> {
     let target = config.target.as_ref()?;
     let groups = state.groups.values().filter_map(|group| group.config.as_ref());

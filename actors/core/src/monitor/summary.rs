@@ -1,12 +1,11 @@
-//! The state of a monitor over all servers, in the words that operators read.
+//! Summarises a monitor's state over all servers.
 
 use crate::registry::{
     State,
     state::{MonitorEntry, MonitorState},
 };
 
-/// The state of a monitor over the servers that are up: what a server that is gone said last says
-/// nothing about now.
+/// A monitor's state over the servers that are up. The last report of a server that is down is stale.
 #[must_use]
 pub fn summary(state: &State, monitor: &MonitorEntry) -> MonitorState {
     let up = |server| state.presence(server).is_some_and(|presence| presence.up);
@@ -14,15 +13,15 @@ pub fn summary(state: &State, monitor: &MonitorEntry) -> MonitorState {
     summarise(reports.map(|(_, report)| report.value.state))
 }
 
-/// One word for many servers.
+/// Combines the states of several servers.
 ///
-/// | the servers where it is used | together |
+/// | servers on which it is used | summary |
 /// |---|---|
-/// | none said anything | Unknown |
+/// | no reports | Unknown |
 /// | none | Unused |
 /// | all Error | Error |
-/// | some Error | Caution |
-/// | no Error, some Normal | Normal |
+/// | some Error or Caution | Caution |
+/// | otherwise, some Normal | Normal |
 /// | all Unknown | Unknown |
 #[must_use]
 pub fn summarise(states: impl IntoIterator<Item = MonitorState>) -> MonitorState {

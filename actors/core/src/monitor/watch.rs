@@ -1,4 +1,4 @@
-//! A monitor on one server.
+//! The state machine of one monitor on one server.
 //!
 //! ```text
 //!            used here, and (always | target up), not suspended           start delay over
@@ -7,29 +7,25 @@
 //!  +--------------------------------------------------------------+-----------------------------+
 //!                        target down (while active) | suspended
 //!
-//! Watching, a look:  good                        -> Normal; mended, if it was not Normal before
-//!                    bad, retries left           -> as before
-//!                    bad, more than retries      -> Error; found, again at each bad look
-//! Watching, a look:  doubtful                    -> Caution, told again with another reason; nothing is
-//!                                                   mended
-//! Watching, a look:  late                        -> looks again soon; late again: Unknown, unless it is in Error.
-//!                                                   What is looked at is neither good nor bad for that
-//! Watching, pid:     the process lives           -> Normal
-//!                    it has ended                -> Error; found at once, again after each interval
+//! Watching, a probe: succeeds                    -> Normal; Mended, if it was not Normal before
+//!                    fails, retries left         -> no change
+//!                    fails, no retries left      -> Error; Found, again at each failed probe
+//!                    degraded                    -> Caution, reported again if the detail changes; no recovery
+//!                    could not run               -> probes again soon; the second time Unknown, unless in Error
+//! Watching, pid:     the process is alive        -> Normal
+//!                    it has exited               -> Error; Found at once, again after each interval
 //! ```
 //!
-//! An operator may have it not look at all, which takes back what it had found; or say that it finds
-//! something bad, whatever is so: that holds until its target has been restarted, or for an `interval`,
-//! five seconds at least.
+//! An operator may suspend the monitor, which clears its failure, or inject a failure. An injected failure
+//! holds until the target is restarted, or for one `interval` and at least five seconds.
 //!
-//! Another server finds the same thing bad and asks how it is here: it looks at once, also where it would
-//! not, until that is over; what it finds well it then says anew.
+//! When another server asks for a cross-check, the monitor probes at once, even if its target is not online
+//! here, and reports a success again.
 //!
-//! Looks are never two at a time; the next one follows `interval` after the end of the last, or at once
-//! where what it looks at is said to have changed. The second one comes sooner, for each monitor at another
-//! time, so that a thousand of them don't look all at once; those of about the same time look together, which
-//! wakes everybody once. What comes of a look that began before the monitor was
-//! switched off counts for nothing.
+//! Probes never overlap. The next one starts `interval` after the end of the last, or at once when the target
+//! has changed. The second probe comes early, by an offset that differs between monitors, which spreads the
+//! load. Probes due at about the same time are coalesced into one wake-up. The result of a probe that began
+//! before the monitor was switched off is discarded.
 
 use std::{
     collections::BTreeSet,
@@ -44,60 +40,57 @@ use crate::{
     time::Timestamp,
 };
 
-/// What happens to a monitor.
+/// Input of the state machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// Whether its target resource runs here now. Each change must be told, so that a target that
-    /// was restarted is known to be new: down, then up.
+    /// Whether its target resource runs here. Every change must be sent, so that a restart is seen as down,
+    /// then up.
     TargetOnline(bool),
-    /// What came of a look: well, or what was wrong (a time-out too).
+    /// A probe's result. A timeout is an error.
     Answer(Result<(), String>),
-    /// What came of a look: not well, but it mends by itself.
+    /// A probe found the target degraded, but recovering by itself.
     Doubtful(String),
-    /// Nobody could look: nothing is known of what was to be looked at.
+    /// A probe could not run, so the target's state is unknown.
     Late(String),
     /// The process that a `pid` monitor watches has ended.
     Ended(String),
-    /// These servers find it bad and want to know how it is here.
+    /// These servers see a failure and ask for a cross-check.
     Asked(BTreeSet<ServerName>),
-    /// What it looks at has changed: what the last look saw says nothing any more.
+    /// The target has changed, so the last result is stale.
     Changed,
     /// The time that [`Watch::wakes`] named has come.
     Tick,
-    /// Monitors of this cluster should not look now, or may again.
+    /// The cluster's monitors are suspended, or resumed.
     Suspended(bool),
-    /// An operator has this monitor not look, or look again.
+    /// An operator suspends or resumes this monitor.
     SetAside(bool),
-    /// An operator says that it finds this.
+    /// An operator injects a failure with this detail.
     Said(String),
 }
 
-/// What a monitor does.
+/// Output of the state machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Look now, with the configured time-out; the end is told as [`Event::Answer`].
+    /// Probe now, with the configured timeout, and send the result as [`Event::Answer`].
     Look,
-    /// Its state here is another one: tell the registry.
+    /// Report the changed state to the registry.
     Report(MonitorReport),
-    /// It has found something bad: its recovery is due. Said again while it stays bad, so that the
-    /// ladder can climb.
-    Found {
-        /// What is bad.
-        detail: String,
-    },
-    /// What it looks at is well (again).
+    /// The monitor has failed, and recovery is due. Repeated while the failure lasts, so that recovery can
+    /// escalate.
+    Found { detail: String },
+    /// The target is healthy.
     Mended,
 }
 
-/// After a look that could not be taken the next one does not wait longer than this.
+/// The longest delay after a probe that could not run.
 const SOON: Duration = Duration::from_secs(1);
 
-/// What an operator says holds at least so long: other servers are asked how it is there.
+/// The shortest duration of an injected failure, which leaves time for the cross-check.
 const SAID_HOLDS: Duration = Duration::from_secs(5);
 
-/// Monitors whose next looks fall into the same span look together: a twentieth of their interval, within these,
+/// The bounds of the window in which probes are coalesced; within them it is a twentieth of the interval.
 const TOGETHER: (Duration, Duration) = (Duration::from_millis(100), Duration::from_millis(250));
-/// unless they look more often than this.
+/// Probes with a shorter interval are not coalesced.
 const OFTEN: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -111,7 +104,7 @@ enum Phase {
 #[derive(Clone, Debug)]
 pub struct Watch {
     interval: Duration,
-    /// What is between the first two looks instead.
+    /// Replaces `interval` between the first two probes.
     first: Option<Duration>,
     retries: u32,
     start_delay: Duration,
@@ -122,20 +115,19 @@ pub struct Watch {
     target_online: bool,
     suspended: bool,
     set_aside: bool,
-    /// What an operator says that it finds, until when.
+    /// An injected failure and its expiry.
     said: Option<(String, Timestamp)>,
     /// What the start delay counts from: the node's start for `always`, else the target's.
     since: Timestamp,
     phase: Phase,
-    /// A look is under way; `stale` when its answer counts for nothing, `again` when another one is to
-    /// follow at once.
+    /// A probe is running. `stale`: discard its result. `again`: probe again at once.
     looking: bool,
     stale: bool,
     again: bool,
     bad_in_a_row: u32,
-    /// The last look was late.
+    /// The last probe could not run.
     late: bool,
-    /// Who asks how it is here, and whether they have been told.
+    /// The servers that ask for a cross-check. `owes`: they have no answer yet.
     asked: BTreeSet<ServerName>,
     owes: bool,
     /// How the process of a `pid` monitor ended.
@@ -177,7 +169,7 @@ impl Watch {
         }
     }
 
-    /// Has it look at another time than others with the same interval, by its name and its server.
+    /// Staggers its probes against those of other monitors, by a hash of its name and server.
     #[must_use]
     pub fn apart(self, name: &MonitorName, server: &ServerName) -> Self {
         let mut hasher = DefaultHasher::new();
@@ -186,13 +178,12 @@ impl Watch {
         Self { first: Some(self.interval.mul_f64(share)), ..self }
     }
 
-    /// Its state here.
     #[must_use]
     pub fn state(&self) -> MonitorState {
         self.state
     }
 
-    /// Whether it only says what an operator does.
+    /// Whether an injected failure is active.
     #[must_use]
     pub fn repeats(&self) -> bool {
         self.said.is_some()
@@ -210,13 +201,13 @@ impl Watch {
         }
     }
 
-    /// Takes one event. The first one, whichever it is, also tells the registry where it begins.
+    /// Handles one event. The first event also reports the initial state.
     pub fn on(&mut self, event: Event, now: Timestamp) -> Vec<Action> {
         let mut actions = Vec::new();
         match event {
             Event::TargetOnline(online) => {
                 if !online {
-                    (self.ended, self.said) = (None, None); // of a process that is not to run any more
+                    (self.ended, self.said) = (None, None); // the process is no longer meant to run
                 }
                 if online && !self.target_online && self.needs_target() {
                     self.since = now;
@@ -243,7 +234,7 @@ impl Watch {
                 }
             }
             Event::Answer(answer) if self.looking => {
-                // One that began before somebody asked does not tell them anything.
+                // A probe that began before the request does not answer a cross-check.
                 let tells = !self.again;
                 let well = answer.is_ok();
                 if self.looked(now, well) {
@@ -264,9 +255,9 @@ impl Watch {
                 if self.looked(now, false) {
                     self.phase = Phase::Watching { next: now + self.interval.min(SOON) };
                     self.late = true;
-                    // What was found last stands: somebody may act on it.
+                    // Keep an Error: recovery may be acting on it.
                     if before && self.state != MonitorState::Error {
-                        self.set(MonitorState::Unknown, &format!("nobody could look: {why}"));
+                        self.set(MonitorState::Unknown, &format!("the probe could not run: {why}"));
                     }
                 }
             }
@@ -292,7 +283,7 @@ impl Watch {
         }
         self.due(now, &mut actions);
         let told = self.reported.as_ref().is_some_and(|before| {
-            // A finding is told once, in the words of the first look; a caution is about what goes on.
+            // An Error is reported once, with its first detail. A Caution's detail tracks progress.
             let once = matches!(self.state, MonitorState::Error | MonitorState::Unused);
             before.state == self.state && (once || before.detail == self.detail)
         });
@@ -304,7 +295,7 @@ impl Watch {
         actions
     }
 
-    /// What the last look saw says nothing any more.
+    /// Schedules a probe at once.
     fn look_again(&mut self, now: Timestamp) {
         match &mut self.phase {
             Phase::Watching { next } if self.said.is_some() => *next = now,
@@ -314,7 +305,7 @@ impl Watch {
         }
     }
 
-    /// A look has ended; whether what it saw counts.
+    /// Ends a probe. Returns whether its result counts.
     fn looked(&mut self, now: Timestamp, well: bool) -> bool {
         (self.looking, self.late) = (false, false);
         let again = std::mem::take(&mut self.again);
@@ -323,7 +314,7 @@ impl Watch {
             let next = match () {
                 () if again => now,
                 () if well => self.next(now),
-                // What is not well has the whole time to mend.
+                // An unhealthy target gets the full interval to recover.
                 () => now + self.interval,
             };
             self.phase = Phase::Watching { next };
@@ -338,12 +329,12 @@ impl Watch {
         if next > now { next } else { next + self.interval }
     }
 
-    /// It looks only while its target runs. The process of a `pid` monitor is there only then.
+    /// Whether it probes only while its target runs, as a `pid` monitor always does.
     fn needs_target(&self) -> bool {
         self.pid || self.timing == MonitorTiming::WhileActive
     }
 
-    /// On or off, by the settings and by what else is so.
+    /// Switches the monitor on or off.
     fn switch(&mut self, now: Timestamp) {
         let asked = !self.asked.is_empty();
         let allowed = self.here && !self.suspended && !self.set_aside;
@@ -353,7 +344,7 @@ impl Watch {
             self.bad_in_a_row = 0;
             self.set(MonitorState::Unknown, "");
         }
-        // The delay is the target's, and who asks wants to know now.
+        // The start delay is for the target; a cross-check does not wait for it.
         if let Phase::Delayed { until } = &mut self.phase
             && asked
         {
@@ -372,7 +363,7 @@ impl Watch {
         }
     }
 
-    /// What is due now: a look, or word of a process that has ended.
+    /// Starts a probe that is due, or reports an exited process or an injected failure.
     fn due(&mut self, now: Timestamp, actions: &mut Vec<Action>) {
         let Phase::Watching { next } = self.phase else { return };
         self.said.take_if(|(_, until)| now >= *until);
@@ -405,7 +396,7 @@ impl Watch {
                 self.good(actions);
                 if tells && std::mem::take(&mut self.owes) {
                     let by: Vec<&str> = self.asked.iter().map(ServerName::as_str).collect();
-                    self.detail = format!("well here, and not on {}", by.join(", "));
+                    self.detail = format!("healthy here, but not on {}", by.join(", "));
                 }
             }
             Err(detail) => {

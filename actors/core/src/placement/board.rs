@@ -1,5 +1,5 @@
-//! The snapshot together with what this round of deciding has changed so far: who is being released,
-//! who has just been placed where, and what that leaves of the servers.
+//! The working state of one placement round: the snapshot plus the releases and assignments decided so far,
+//! and the resulting load of each server.
 
 use std::{
     cell::Cell,
@@ -17,10 +17,9 @@ use crate::{
     },
 };
 
-/// The steps of one round in which units that hang together are looked at; about a tenth of a second.
+/// The search budget of one round for related units ([`super::together`]), in steps; about 0.1 s.
 const STEPS: u32 = 200_000;
 
-/// Where things stand in the middle of a round.
 #[derive(Debug)]
 pub(super) struct Board<'a> {
     pub(super) snapshot: Snapshot<'a>,
@@ -28,23 +27,23 @@ pub(super) struct Board<'a> {
     fit: Vec<bool>,
     /// Whether each server is under flap damping.
     pub(super) damped: Vec<bool>,
-    /// Why a unit leaves its owner: its release, of before or of this round.
+    /// Each unit's release, from an earlier round or this one: destination and reason.
     leaving: Vec<Option<(Option<ServerName>, Reason)>>,
     /// Where a unit was placed in this round.
     placed: Vec<Option<ServerId>>,
-    /// The units that stay nowhere in this round so that more of the others can run.
+    /// The units left unplaced in this round so that more of the others can run.
     pub(super) gave_way: Vec<bool>,
-    /// The load of what is on each server, or is on its way there.
+    /// Each server's load, including units that are moving to it.
     load: Vec<u64>,
     /// Where each unit's load counts.
     counted: Vec<Option<ServerId>>,
     /// The exclusive units on each server.
     pub(super) exclusive: Vec<Vec<UnitId>>,
-    /// How many instances of a resource are on a server.
+    /// The number of instances of a resource on a server.
     siblings: BTreeMap<(&'a ResourceName, ServerId), u32>,
-    /// The units that are exclusive in some way.
+    /// The units that are normally or completely exclusive.
     pub(super) exclusive_units: Vec<UnitId>,
-    /// How many steps are left for looking at units that hang together.
+    /// The remainder of [`STEPS`].
     pub(super) steps: Cell<u32>,
     /// How many units that avoid a target were placed on a server in this round.
     pub(super) avoiders: BTreeMap<(TargetId, ServerId), u32>,
@@ -88,7 +87,7 @@ impl<'a> Board<'a> {
         board
     }
 
-    /// A unit counts where it will be: one that has somewhere to go counts there already.
+    /// Counts a unit's load on its destination if it has one, otherwise on its owner.
     fn count_destination(&mut self, unit: UnitId) {
         let entry = self.snapshot.units[unit].entry;
         let ownership = &entry.ownership.value;
@@ -109,7 +108,7 @@ impl<'a> Board<'a> {
         }
     }
 
-    /// Whether an exclusive unit would find another one on a server that is on its way there.
+    /// Whether an exclusive unit would meet another one that is on a server or moving to it.
     pub(super) fn will_share(&self, unit: UnitId, server: ServerId) -> bool {
         let mut others = self.exclusive_units.iter().filter(|other| **other != unit);
         self.exclusive_units.contains(&unit) && others.any(|other| self.counts_at(*other, server))
@@ -136,7 +135,6 @@ impl<'a> Board<'a> {
         }
     }
 
-    /// A unit is placed.
     pub(super) fn place(&mut self, unit: UnitId, server: ServerId) {
         self.settle(unit, server);
         self.count(unit, Some(server));
@@ -153,7 +151,6 @@ impl<'a> Board<'a> {
         self.placed[unit] = Some(server);
     }
 
-    /// A unit is released.
     pub(super) fn release(&mut self, unit: UnitId, to: Option<ServerName>, reason: Reason) {
         if let Some(next) = to.as_ref().and_then(|to| self.snapshot.server(to)) {
             self.count(unit, Some(next));
@@ -161,7 +158,7 @@ impl<'a> Board<'a> {
         self.leaving[unit] = Some((to, reason));
     }
 
-    /// Whether a unit is being released, of before or in this round.
+    /// Whether a unit is being released, since an earlier round or this one.
     pub(super) fn leaves(&self, unit: UnitId) -> bool {
         self.leaving[unit].is_some()
     }
@@ -176,7 +173,7 @@ impl<'a> Board<'a> {
         self.fit[server]
     }
 
-    /// Whether nobody owns a unit and it was not placed in this round.
+    /// Whether a unit has no owner and was not placed in this round.
     pub(super) fn vacant(&self, unit: UnitId) -> bool {
         self.snapshot.units[unit].entry.ownership.value.owner.is_none() && self.placed[unit].is_none()
     }
@@ -190,7 +187,7 @@ impl<'a> Board<'a> {
         all.saturating_sub(u32::from(of.owner == Some(server)))
     }
 
-    /// The members of a target on one server (or on any) that stay there, without those of `unit`.
+    /// The members of a target on one server (or on any), except those of `unit` and those being released.
     pub(super) fn members(
         &self,
         target: TargetId,
@@ -226,7 +223,7 @@ impl<'a> Board<'a> {
         self.members(target, unit, on).any(|member| member.standing.is_up(intermediate))
     }
 
-    /// What a unit's programs will be told at their next start.
+    /// The event that a unit's programs get at their next start.
     pub(super) fn event(&self, unit: UnitId) -> StartEvent {
         let vacated = self.snapshot.units[unit].entry.ownership.value.vacated.as_ref();
         vacated.map_or(StartEvent::Start, |vacated| vacated.event)

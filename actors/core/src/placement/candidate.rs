@@ -1,4 +1,4 @@
-//! Which of the servers that could take a unit is the best: the rules of preference, in order.
+//! Ranks the eligible servers of a unit by an ordered list of preference rules.
 
 use std::fmt;
 
@@ -17,33 +17,33 @@ use crate::{
     registry::state::{GroupEntry, StartEvent},
 };
 
-/// A rule of preference, in the order in which they decide.
+/// A preference rule. Earlier variants take precedence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Rule {
-    /// An operator, or whoever released it, chose the server.
+    /// The operator's command or the release named this server.
     Chosen,
-    /// It need not share the server with another exclusive group.
+    /// The unit would not share the server with another exclusive group.
     Exclusive,
-    /// Nothing of the outside that it needs is known to be missing there.
+    /// No external prerequisite, such as a link, is known to be missing there.
     Outside,
-    /// It has been handed on from there less often because of failures.
+    /// The unit has failed over from this server less often.
     HandedOn,
     /// The agent there gave a higher score for the promoted role.
     Score,
     /// Fewer instances of the same resource are there.
     Siblings,
-    /// More can run in all: what depends on it, and what it would keep off a server.
+    /// More units can run in total, counting its dependants and the units that it would exclude.
     Others,
-    /// More of what it should share a server with is there.
+    /// More of its weak dependencies are there.
     Weak,
-    /// Less of what it avoids is there.
+    /// Fewer of its dispersion targets are there.
     Dispersion,
-    /// More of what it is drawn to is there.
+    /// More of its attraction targets are there.
     Attraction,
     /// It comes earlier in the list of servers.
     ListOrder,
-    /// What it depends on came up there first.
+    /// Its hard dependency started there first.
     FirstRisen,
     /// It carries less load.
     Load,
@@ -54,32 +54,32 @@ pub enum Rule {
 impl fmt::Display for Rule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Chosen => "it was chosen",
+            Self::Chosen => "it was chosen explicitly",
             Self::Exclusive => "no other exclusive group is there",
-            Self::Outside => "what it needs of the outside is there",
-            Self::HandedOn => "it was handed on from there less often because of failures",
-            Self::Score => "its agent there says that it is fitter to be promoted",
+            Self::Outside => "its external prerequisites are available",
+            Self::HandedOn => "it has a lower fail count",
+            Self::Score => "it has a higher promotion score",
             Self::Siblings => "fewer instances of the same resource are there",
-            Self::Others => "more of what hangs together with it can run",
-            Self::Weak => "what it is started with is there",
-            Self::Dispersion => "less of what it avoids is there",
-            Self::Attraction => "what it is drawn to is there",
+            Self::Others => "more related groups can run",
+            Self::Weak => "more weak dependencies run there",
+            Self::Dispersion => "fewer dispersion targets run there",
+            Self::Attraction => "more attraction targets run there",
             Self::ListOrder => "it comes earlier in the list of servers",
-            Self::FirstRisen => "what it depends on came up there first",
-            Self::Load => "it carries less load",
-            Self::Number => "it has the lower number",
+            Self::FirstRisen => "the hard dependency started there first",
+            Self::Load => "it has less load",
+            Self::Number => "it has the lower server number",
         })
     }
 }
 
-/// How good a server is for a unit: the smaller the better, the first difference decides.
+/// A server's rank for a unit. Lower is better, and the first field that differs decides.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Rank {
     not_chosen: bool,
     shares: bool,
     lacks: bool,
     pub(super) handed_on: u32,
-    /// The agents' scores, with the other sign.
+    /// The sum of the promotion scores, negated.
     unfit: i64,
     siblings: u32,
     pub(super) stranded: usize,
@@ -123,8 +123,8 @@ impl Rank {
 }
 
 impl Board<'_> {
-    /// The servers of a unit's list that could take it, dependencies left out, with their place in
-    /// the list. A normally exclusive unit shares one only after a failover without a better choice.
+    /// The eligible servers of a unit, ignoring dependencies, each with its position in the unit's list. A
+    /// normally exclusive unit shares a server only after a failover, and only if no other is eligible.
     pub(super) fn candidates(&self, unit: UnitId, event: StartEvent) -> Vec<(ServerId, usize)> {
         let Some(config) = self.snapshot.units[unit].config.filter(|config| config.enabled) else {
             return Vec::new();
@@ -214,21 +214,21 @@ impl Board<'_> {
         rank
     }
 
-    /// Whether something of the outside that a unit needs is known to be missing on a server, by whoever
-    /// looked for it or by a monitor.
+    /// Whether an availability check or a monitor has found an external prerequisite of a unit missing on a
+    /// server.
     pub(super) fn lacks_outside(&self, unit: UnitId, server: ServerId) -> bool {
         let (unit, server) = (self.snapshot.units[unit].name, self.snapshot.servers[server].name);
         let lack = self.snapshot.state.lacking.get(unit);
         lack.is_some_and(|lack| lack.value.is_on(server)) || is_bad_for(self.snapshot.state, unit, server)
     }
 
-    /// Whether a member of a target is up on a server, or on its way up there.
+    /// Whether a member of a target is up or starting on a server.
     fn is_or_will_be(&self, target: TargetId, unit: UnitId, server: ServerId, intermediate: bool) -> bool {
         let counts = |m: &Member| m.standing == Standing::Pending || m.standing.is_up(intermediate);
         self.members(target, unit, Some(server)).any(counts)
     }
 
-    /// When what the unit must share a server with came up on this one.
+    /// The revision at which the unit's first local hard dependency came up on this server.
     fn rose(&self, unit: UnitId, server: ServerId) -> Revision {
         let first = self.hard(unit).find(|(_, _, global)| !global);
         let up = first
@@ -237,7 +237,7 @@ impl Board<'_> {
     }
 }
 
-/// How often a server has handed a unit on because of failures that still count.
+/// A unit's failovers away from a server, over the failures that have not expired.
 #[must_use]
 pub fn handed_on(entry: &GroupEntry, server: &ServerName) -> u32 {
     let failures = &entry.failures.value;

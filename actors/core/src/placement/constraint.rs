@@ -1,4 +1,4 @@
-//! What a server must be for a unit, each rule by itself, and why it is not.
+//! The hard constraints that make a server eligible for a unit, and the reasons for rejecting one.
 
 use std::{collections::BTreeSet, fmt};
 
@@ -45,49 +45,48 @@ pub enum Rejection {
         /// Which.
         pool: PoolName,
     },
-    /// An exclusive group is there or goes there now, and the two do not share a server.
+    /// An exclusive group is there or moving there, and the two cannot share a server.
     Exclusive {
         /// Which.
         group: GroupName,
     },
-    /// Another group has not let go of something that only one can have.
+    /// Another group has not yet released an address, mount or volume that this one needs.
     StillHeld {
         /// Which group.
         by: GroupName,
         /// What.
         thing: Thing,
     },
-    /// What it must share a server with is not up there.
+    /// A local hard dependency is not up there.
     NotUpThere {
         /// What.
         named: Named,
     },
-    /// What it needs is up nowhere.
+    /// A global hard dependency is not up anywhere.
     NotUp {
         /// What.
         named: Named,
     },
-    /// What it stops with is about to stop there.
+    /// A stop dependency is about to stop there.
     Stopping {
         /// What.
         named: Named,
     },
-    /// It comes back with something that has not started there.
+    /// No pullup dependency has started there.
     NotPulledUp,
-    /// Its instance of a resource may not be promoted: so its agent says, or it has said nothing yet.
+    /// The agent's promotion score for this server is negative, or not reported yet.
     NotFit {
         /// Which resource.
         resource: String,
-        /// The agent's score.
         score: Option<i64>,
     },
-    /// Its copy of one of the group's mirrored volumes is not up to date (T2, C20).
+    /// Its replica of one of the group's mirrored volumes is not up to date.
     NotGood {
         /// Which volume.
         volume: VolumeName,
-        /// Where the copy is good.
+        /// The servers with an up-to-date replica.
         good: BTreeSet<ServerName>,
-        /// Who has the volume open, and brings the other copies up to date.
+        /// The primary, which resyncs the other replicas.
         open: Option<ServerName>,
     },
 }
@@ -104,23 +103,23 @@ impl fmt::Display for Rejection {
             Self::NoLease => f.write_str("its lease is not being renewed"),
             Self::Leftover => f.write_str("it has not stopped all of the group's resources yet (TSK-1506)"),
             Self::OtherPool { pool } => {
-                write!(f, "it is in server pool {pool}, which is none of the group's")
+                write!(f, "it is in server pool {pool}, which is not one of the group's pools")
             }
             Self::Exclusive { group } => {
-                write!(f, "it has or gets {group}, and the two do not share a server")
+                write!(f, "exclusive group {group} runs there or is moving there")
             }
-            Self::StillHeld { by, thing } => write!(f, "{by} still has {thing}, and is waited for"),
+            Self::StillHeld { by, thing } => write!(f, "waiting for {by} to release {thing}"),
             Self::NotUpThere { named } => {
                 write!(f, "{named} is not up there, and must be on the same server")
             }
-            Self::NotUp { named } => write!(f, "{named}, which it needs, is up nowhere"),
-            Self::Stopping { named } => write!(f, "{named}, which it stops with, is stopping"),
-            Self::NotPulledUp => f.write_str("what it comes back with has not started there"),
+            Self::NotUp { named } => write!(f, "its dependency {named} is not up on any server"),
+            Self::Stopping { named } => write!(f, "its stop dependency {named} is stopping"),
+            Self::NotPulledUp => f.write_str("no pullup dependency has started there"),
             Self::NotFit { resource, score: None } => {
-                write!(f, "the agent of {resource} has not said yet whether it can be promoted there")
+                write!(f, "the agent of {resource} has not reported a promotion score there yet")
             }
             Self::NotFit { resource, score: Some(score) } => {
-                write!(f, "the agent of {resource} says that it cannot be promoted there (score {score})")
+                write!(f, "the agent of {resource} reports that it cannot be promoted there (score {score})")
             }
             Self::NotGood { volume, open: Some(open), .. } => {
                 write!(
@@ -135,21 +134,21 @@ impl fmt::Display for Rejection {
     }
 }
 
-/// Servers in a sentence.
+/// Comma-separated server names.
 pub(super) fn names(servers: &BTreeSet<ServerName>) -> String {
     let names: Vec<&str> = servers.iter().map(ServerName::as_str).collect();
     names.join(", ")
 }
 
-/// One thing that must hold of a server for a unit.
+/// One constraint.
 type Must = fn(&Board<'_>, UnitId, ServerId) -> Result<(), Rejection>;
 
-/// What must hold of a server whatever else runs, in the order in which it is asked.
+/// The constraints other than dependencies, in the order of evaluation.
 const LASTING: [Must; 11] =
     [joined, up, stays, takes_groups, renews, clean, in_pool, exclusive, free, good_copies, can_be_promoted];
 
 impl Board<'_> {
-    /// Whether a server of the unit's list could take it, dependencies left out.
+    /// Whether a server in the unit's list is eligible, ignoring dependencies.
     pub(super) fn allows(&self, unit: UnitId, server: ServerId) -> Result<(), Rejection> {
         LASTING.iter().try_for_each(|rule| rule(self, unit, server))
     }
@@ -161,8 +160,8 @@ impl Board<'_> {
         if listed { Ok(()) } else { Err(Rejection::NotListed) }
     }
 
-    /// Whether everything that the unit must share a server with is up on this one, what it needs
-    /// anywhere is up anywhere, and nothing that it stops with is about to stop.
+    /// Whether the unit's local hard dependencies are up on this server, its global ones are up somewhere,
+    /// and none of its stop dependencies is about to stop.
     pub(super) fn dependencies_hold(&self, unit: UnitId, server: ServerId) -> Result<(), Rejection> {
         self.hard(unit).try_for_each(|(target, intermediate, global)| {
             let on = (!global).then_some(server);
@@ -172,7 +171,7 @@ impl Board<'_> {
             let named = self.snapshot.targets[target].named.clone();
             Err(if global { Rejection::NotUp { named } } else { Rejection::NotUpThere { named } })
         })?;
-        // It would have to stop again at once, and what waits for that would wait for ever.
+        // The unit would have to stop again at once, and a unit that waits for that stop would wait for ever.
         match self.stopping(unit, server) {
             None => Ok(()),
             Some(target) => Err(Rejection::Stopping { named: self.snapshot.targets[target].named.clone() }),
@@ -187,7 +186,7 @@ impl Board<'_> {
         })
     }
 
-    /// Whether a server that cannot take the unit now could in a moment, because it is starting.
+    /// Whether a server is ineligible only because it may still be starting.
     pub(super) fn may_come_up(&self, unit: UnitId, server: ServerId) -> bool {
         let refused = self.allows(unit, server).err();
         matches!(refused, Some(Rejection::NotJoined | Rejection::Down { .. } | Rejection::NoLease))
@@ -195,7 +194,7 @@ impl Board<'_> {
 
     /// The resources of which a unit promotes an instance.
     pub(super) fn promoted(&self, unit: UnitId) -> impl Iterator<Item = &str> {
-        // They are definitions: most clusters have none.
+        // Promotable resources are definitions, and most clusters have none.
         let any = !self.snapshot.state.definitions.is_empty();
         let config = self.snapshot.units[unit].config.filter(|_| any);
         config.into_iter().flat_map(|config| config.resources.values()).filter_map(|one| one.kind.promotes())
@@ -207,8 +206,8 @@ impl Board<'_> {
         (exclusive != Exclusive::No).then(|| self.exclusive_at(unit, server).next()).flatten()
     }
 
-    /// The other exclusive units on a server, and those that are moving there: they ran until now, and do not
-    /// lose their place to one that has only waited for it. One that has lost its server waits for nobody.
+    /// The other exclusive units on a server or moving to it. A unit that is moving keeps precedence over one
+    /// that was only waiting for the server, but not over one that is failing over.
     fn exclusive_at(&self, unit: UnitId, server: ServerId) -> impl Iterator<Item = UnitId> {
         let there = self.exclusive[server].iter().copied().filter(move |other| *other != unit);
         let moves = move |unit: UnitId| {
@@ -286,7 +285,7 @@ fn in_pool(board: &Board<'_>, unit: UnitId, server: ServerId) -> Result<(), Reje
     Err(Rejection::OtherPool { pool: pool.into() })
 }
 
-/// Who still has its address, mount or volume by an earlier configuration is waited for.
+/// Waits for any group that still holds this unit's address, mount or volume under an earlier configuration.
 fn free(board: &Board<'_>, unit: UnitId, server: ServerId) -> Result<(), Rejection> {
     let held = &board.snapshot.state.held;
     let Some(config) = board.snapshot.units[unit].config.filter(|_| !held.is_empty()) else { return Ok(()) };
@@ -296,8 +295,8 @@ fn free(board: &Board<'_>, unit: UnitId, server: ServerId) -> Result<(), Rejecti
     clashes.next().map_or(Ok(()), |(by, thing)| Err(Rejection::StillHeld { by, thing }))
 }
 
-/// T2, C20: only where every mirrored volume of the unit is good; before a volume has its facts, on any
-/// server that may have a copy.
+/// Requires an up-to-date replica of each of the unit's mirrored volumes. A volume that has no state in the
+/// registry yet restricts nothing.
 fn good_copies(board: &Board<'_>, unit: UnitId, server: ServerId) -> Result<(), Rejection> {
     let (state, server) = (board.snapshot.state, board.snapshot.servers[server].name);
     let Some(config) = board.snapshot.units[unit].config.filter(|_| !state.volumes.is_empty()) else {
@@ -313,7 +312,7 @@ fn good_copies(board: &Board<'_>, unit: UnitId, server: ServerId) -> Result<(), 
     Ok(())
 }
 
-/// Only the agents know whose data may be written to.
+/// Only the agents know which instance has data that is safe to promote.
 fn can_be_promoted(board: &Board<'_>, unit: UnitId, server: ServerId) -> Result<(), Rejection> {
     let (state, server) = (board.snapshot.state, board.snapshot.servers[server].name);
     board.promoted(unit).try_for_each(|resource| match state.promotion_score(resource, server) {
@@ -322,7 +321,7 @@ fn can_be_promoted(board: &Board<'_>, unit: UnitId, server: ServerId) -> Result<
     })
 }
 
-/// A completely exclusive unit shares its server with no exclusive one, and none comes to it.
+/// A completely exclusive unit never shares a server with another exclusive unit.
 fn exclusive(board: &Board<'_>, unit: UnitId, server: ServerId) -> Result<(), Rejection> {
     let of =
         |unit: UnitId| board.snapshot.units[unit].config.map_or(Exclusive::No, |config| config.exclusive);

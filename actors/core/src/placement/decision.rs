@@ -1,4 +1,4 @@
-//! What placement answers with.
+//! The output of placement.
 
 use crate::{
     ids::Revision,
@@ -6,18 +6,18 @@ use crate::{
     registry::{Command, Key, State},
 };
 
-/// One thing that should follow, and why.
+/// A command to propose, with its reason.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Decision {
     /// What.
     pub command: Command,
     /// Why.
     pub reason: Reason,
-    /// What it was computed from.
+    /// The registry objects that the decision read, with their revisions (R12).
     pub read: Vec<(Key, Revision)>,
 }
 
-/// The objects with their revisions, each once.
+/// The current revision of each key, without duplicates.
 pub(super) fn reads(state: &State, keys: impl IntoIterator<Item = Key>) -> Vec<(Key, Revision)> {
     let mut read: Vec<(Key, Revision)> = Vec::new();
     for key in keys {

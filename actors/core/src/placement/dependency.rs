@@ -1,4 +1,4 @@
-//! What units ask of one another: what must be up before one starts, and what takes it down.
+//! Start and stop dependencies between units.
 
 mod addresses;
 mod start;

@@ -1,6 +1,5 @@
-//! A final action that takes a server away is taken only where the cluster can do without it: a quorum is
-//! left, and for every group somebody who could run it. What is refused is said aloud, and the group that
-//! asked for it goes on trying.
+//! Decides whether a final action may take a server down. It may only if a quorum remains and every group
+//! keeps an eligible server. A withheld action is reported, and its group keeps retrying.
 
 use std::{collections::BTreeSet, fmt};
 
@@ -17,20 +16,18 @@ use crate::{
     registry::state::{ServerMode, Target},
 };
 
-/// A final action that is not taken.
+/// A final action that is not taken, and why.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Withheld {
-    /// Whose resource asks for it.
     pub group: GroupName,
     /// Which resource.
     pub resource: ResourceName,
-    /// The server that it would take away.
+    /// The server that the action would take down.
     pub server: ServerName,
-    /// Why not.
     pub because: Because,
 }
 
-/// Why a server cannot be done without.
+/// Why the cluster cannot lose a server.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(tag = "why", rename_all = "snake_case")]
 pub enum Because {
@@ -38,10 +35,9 @@ pub enum Because {
     Quorum {
         /// How many.
         left: usize,
-        /// How many are needed.
         needed: usize,
     },
-    /// Nobody else could run a group.
+    /// No other server could run a group.
     LastServer {
         /// Which group.
         group: GroupName,
@@ -61,7 +57,7 @@ impl fmt::Display for Withheld {
 }
 
 impl Board<'_> {
-    /// Whether the others can do without a server that a final action takes away, when these go too.
+    /// Whether the cluster can lose a server to a final action, in addition to the servers in `going`.
     pub(super) fn can_do_without(
         &self,
         server: ServerId,
@@ -98,13 +94,13 @@ impl Board<'_> {
         let chosen = voters::choose(&joined, &BTreeSet::new());
         let left = state.servers.iter().filter(|(name, entry)| {
             let votes = entry.presence.as_ref().is_some_and(|item| chosen.contains(&item.value.raft_id));
-            // Whether a witness is there is not in the registry.
+            // The registry does not track whether a witness is up.
             votes && self.snapshot.server(name).is_none_or(&stays)
         });
         let (left, voters) = (left.count(), chosen.len());
         let settings = state.settings.as_ref().map(|settings| &settings.value);
         let tie_break = settings.is_some_and(|settings| settings.votes.tie_break != TieBreak::None);
-        // Of two, one may leave in order, and the other goes on alone (R22).
+        // One of two voters may leave in an orderly way, and the other continues alone (R22).
         let alone = voters == 2 && (action != FinalAction::Reset || tie_break);
         let needed = if alone { 1 } else { voters / 2 + 1 };
         if left < needed { Err(Because::Quorum { left, needed }) } else { Ok(()) }

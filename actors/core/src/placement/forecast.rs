@@ -1,10 +1,9 @@
-//! What would follow: hypothetical events through the real `apply`, then the real placement
-//! decision again and again, with owners that do as they are told, until nothing more follows.
+//! Dry runs: applies hypothetical events to a copy of the registry with the real `apply`, then repeats the
+//! real placement decision with simulated owners until nothing changes.
 //!
-//! Nothing is changed: it all happens to a copy of the registry. Starts and stops succeed and take
-//! as long as the last ones did; what never started is counted as nothing and named. Only floating
-//! addresses whose cable is cut end, and do not start there. Like the leader it needs a quorum:
-//! without one, nothing is decided and every server stops what it runs.
+//! Starts and stops succeed and take as long as they did last time; those never measured count as zero and
+//! are listed. Only floating IP addresses and network resources fail, when their link is down. Without a
+//! quorum nothing is decided, and every server self-fences.
 
 use std::collections::BTreeSet;
 
@@ -26,20 +25,19 @@ mod step;
 pub use outage::Interruption;
 pub use step::{Step, What};
 
-/// What a forecast begins with: the registry, and what only the leader knows.
+/// The input of a forecast: the registry, plus state that only the leader has.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Picture {
-    /// The registry.
     pub state: State,
     /// The servers whose lease is being renewed.
     pub fit: BTreeSet<ServerName>,
-    /// Who has a vote; empty means as the registry's servers would have it (R20).
+    /// The voters. If empty, they are derived from the registry's servers (R20).
     #[serde(default)]
     pub voters: BTreeSet<ServerName>,
-    /// When it was taken, as far as that is known: how long ago something failed counts.
+    /// When the snapshot was taken, if known. The age of a failure affects placement.
     #[serde(default)]
     pub at: WallTime,
-    /// Voters that do not answer, whatever the registry says: a witness is neither up nor down there.
+    /// Unreachable voters. The registry does not track whether a witness is up.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub unheard: BTreeSet<ServerName>,
     /// The tie-break would not let the survivor of two voters go on now.
@@ -47,7 +45,7 @@ pub struct Picture {
     pub no_tie_break: bool,
 }
 
-/// Something that might happen.
+/// A hypothetical event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "what_if", rename_all = "snake_case")]
 pub enum Change {
@@ -66,13 +64,13 @@ pub enum Change {
         /// Which.
         server: ServerName,
     },
-    /// An operator gives groups to a server on standby again.
+    /// An operator ends a server's standby.
     Resume {
         /// Which.
         server: ServerName,
     },
-    /// A server's cable to a network is cut: its floating addresses there fail. Where this was the
-    /// last path on which others heard it, the server is lost.
+    /// A server's link to a network goes down, and its floating IP addresses there fail. If this was its last
+    /// heartbeat path, the server is lost.
     CableCut {
         /// Whose.
         server: ServerName,
@@ -83,14 +81,14 @@ pub enum Change {
     Move {
         /// Which.
         group: GroupName,
-        /// Where; the next allowed server otherwise.
+        /// The destination; by default the next eligible server.
         to: Option<ServerName>,
     },
     /// An operator starts a group.
     Start {
         /// Which.
         group: GroupName,
-        /// Where; the best allowed server otherwise.
+        /// By default the best eligible server.
         on: Option<ServerName>,
     },
     /// An operator stops a group.
@@ -99,29 +97,24 @@ pub enum Change {
         group: GroupName,
     },
     /// An operator pushes a configuration.
-    Configure {
-        /// The whole of it.
-        config: Box<ClusterConfig>,
-    },
-    /// An operator brings back what was wanted once.
+    Configure { config: Box<ClusterConfig> },
+    /// An operator restores an earlier desired state.
     Restore {
-        /// The configuration of then.
         config: Box<ClusterConfig>,
-        /// What else was wanted.
+        /// The rest of the desired state.
         wishes: Box<Wishes>,
     },
 }
 
-/// What would follow.
+/// The result of a dry run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Forecast {
-    /// What would happen, in order.
+    /// In chronological order.
     pub steps: Vec<Step>,
-    /// Every group that is touched, with what its clients would see.
+    /// The outage of every affected group.
     pub interruptions: Vec<Interruption>,
-    /// Groups that are wanted and do not run when it is over.
+    /// Groups that should be online and are not at the end.
     pub down: Vec<GroupName>,
-    /// How it ends.
     pub ended: Ended,
 }
 
@@ -129,32 +122,19 @@ pub struct Forecast {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "is", rename_all = "snake_case")]
 pub enum Ended {
-    /// Nothing more follows.
+    /// The cluster reached a steady state.
     Settled,
-    /// No quorum is left: every server stops what it runs when its lease ends.
-    NoQuorum {
-        /// How many have a vote.
-        voters: u32,
-        /// How many of them are left.
-        left: u32,
-        /// How many are needed.
-        needed: u32,
-    },
-    /// It was not at rest after so many rounds of deciding; what came until then is shown.
-    Unfinished {
-        /// The rounds.
-        rounds: u32,
-    },
-    /// These should stop and wait for ever for others to stop first.
+    /// Quorum is lost: every server self-fences when its lease expires.
+    NoQuorum { voters: u32, left: u32, needed: u32 },
+    /// The round limit was reached before a steady state. The steps up to then are shown.
+    Unfinished { rounds: u32 },
+    /// These groups should stop, but wait for ever for others to stop first.
     Waiting {
         /// Which.
         groups: Vec<GroupName>,
     },
-    /// What was decided was refused, and nothing else was under way.
-    Stuck {
-        /// Why it was refused.
-        refusal: Refusal,
-    },
+    /// The registry refused a decision, and nothing else was in progress.
+    Stuck { refusal: Refusal },
 }
 
 /// Why there is no forecast.
@@ -163,24 +143,20 @@ pub enum Impossible {
     /// The registry would refuse it.
     #[error("{change}: {refusal}")]
     Refused {
-        /// What was supposed.
+        /// The hypothetical event.
         change: String,
-        /// Why not.
         refusal: Refusal,
     },
-    /// The server is up already.
     #[error("server {0} is up already")]
     AlreadyUp(ServerName),
-    /// No such network.
     #[error("no network is called {0}")]
     NoNetwork(NetworkName),
-    /// The same server is supposed to go down and to come up.
     #[error("server {0} cannot go down and come up in one plan")]
     Both(ServerName),
 }
 
 impl Picture {
-    /// A picture of a registry whose servers are all as it says.
+    /// A snapshot that assumes a lease for every server that the registry lists as up.
     #[must_use]
     pub fn of(state: State) -> Self {
         let up = |name: &&ServerName| state.presence(name).is_some_and(|presence| presence.up);
@@ -188,7 +164,7 @@ impl Picture {
         Self { state, fit, ..Self::default() }
     }
 
-    /// Who has a vote.
+    /// The voters.
     #[must_use]
     pub fn voting(&self) -> BTreeSet<ServerName> {
         if !self.voters.is_empty() {
@@ -202,10 +178,10 @@ impl Picture {
     }
 }
 
-/// Plays what would follow. `by` is who would ask for it.
+/// Simulates the changes in `what_if`, as if requested by operator `by`.
 ///
 /// # Errors
-/// When something that is supposed cannot happen.
+/// When one of the changes is impossible.
 pub fn forecast(picture: &Picture, what_if: &[Change], by: &str) -> Result<Forecast, Impossible> {
     let down = |change: &Change| match change {
         Change::ServerDown { server } => Some(server.clone()),
@@ -230,7 +206,7 @@ pub fn forecast(picture: &Picture, what_if: &[Change], by: &str) -> Result<Forec
     played(picture, &all, by)
 }
 
-/// As [`forecast`], by one who has thought of the servers that cables cut off.
+/// Like [`forecast`], for callers that have already added the servers isolated by link failures.
 pub(super) fn played(picture: &Picture, what_if: &[Change], by: &str) -> Result<Forecast, Impossible> {
     play::Play::new(picture, by).run(what_if)
 }

@@ -1,7 +1,7 @@
-//! What the loss of each single server, and of each single path, would do now.
+//! The failure matrix: a forecast for the loss of each single server, link and network.
 //!
-//! A path that is lost cuts off the servers that nobody hears without it. It also takes the floating
-//! addresses that lie in its network. What carries nothing already takes nothing over.
+//! A lost link isolates the servers that have no other heartbeat path, and fails the floating IP addresses on
+//! its network. A server whose link is already down cannot take those addresses over.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,16 +14,15 @@ use crate::{
     registry::State,
 };
 
-/// One thing that is lost.
+/// A single failure.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(tag = "lost", rename_all = "snake_case")]
 pub enum Loss {
-    /// A server.
     Server {
         /// Which.
         server: ServerName,
     },
-    /// One server's cable to a heartbeat network.
+    /// One server's link to a heartbeat network.
     Cable {
         /// Whose.
         server: ServerName,
@@ -47,23 +46,20 @@ impl std::fmt::Display for Loss {
     }
 }
 
-/// What one loss would do.
+/// The effect of one failure.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Row {
-    /// What is lost.
     pub loss: Loss,
-    /// Servers that no other server hears any more.
+    /// The servers that it isolates.
     pub cut_off: Vec<ServerName>,
-    /// The groups that are interrupted.
     pub interruptions: Vec<Interruption>,
-    /// Groups that are wanted, run now, and would not run any more.
+    /// Groups that run now and would stay down.
     pub down: Vec<GroupName>,
-    /// How it ends.
     pub ended: Ended,
 }
 
-/// The loss of each server, then of each cable, then of each network. `broken` are the cables that
-/// carry nothing now.
+/// One row for each server, then each link, then each network. `broken` lists the links that are already
+/// down.
 #[must_use]
 pub fn matrix(picture: &Picture, broken: &BTreeSet<(ServerName, NetworkName)>) -> Vec<Row> {
     let servers = up(picture);
@@ -92,8 +88,8 @@ pub fn matrix(picture: &Picture, broken: &BTreeSet<(ServerName, NetworkName)>) -
     rows
 }
 
-/// The groups that run now and would run nowhere if the server that has them were lost, whatever that means
-/// for the quorum. What belongs to one server is not there to go elsewhere. `broken` as in [`matrix`].
+/// The running groups that could run nowhere else if their server were lost, ignoring quorum. Instances bound
+/// to one server are excluded. `broken` is as in [`matrix`].
 #[must_use]
 pub fn stranded(picture: &Picture, broken: &BTreeSet<(ServerName, NetworkName)>) -> Vec<GroupName> {
     let (dark, servers) = (dark(picture, broken), up(picture));
@@ -107,7 +103,7 @@ pub fn stranded(picture: &Picture, broken: &BTreeSet<(ServerName, NetworkName)>)
         if picture.state.owned_by(server).next().is_none() {
             continue;
         }
-        // Whoever is left has the votes.
+        // Make the survivors the voters, so that quorum is kept.
         let voters = servers.iter().filter(|other| *other != server).cloned().collect();
         let picture = Picture { voters, unheard: BTreeSet::new(), ..picture.clone() };
         let lost = Lost { servers: BTreeSet::from([server.clone()]), cables: BTreeSet::new() };
@@ -118,7 +114,7 @@ pub fn stranded(picture: &Picture, broken: &BTreeSet<(ServerName, NetworkName)>)
     stranded.into_iter().filter(|group| !down_now.contains(group) && !bound(group)).collect()
 }
 
-/// What is lost together.
+/// Servers and links that fail together.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Lost {
     servers: BTreeSet<ServerName>,
@@ -126,8 +122,7 @@ struct Lost {
 }
 
 impl Lost {
-    /// Only the cables on which somebody's address could be. What is cut off does nothing with its
-    /// cables any more.
+    /// Keeps only the links that could carry a floating IP address, on servers that are not lost themselves.
     fn that_matters(mut self, state: &State) -> Self {
         let networks = state.settings.as_ref().map(|settings| &settings.value.networks);
         let configs = || state.groups.values().filter_map(|entry| entry.config.as_ref());
@@ -142,7 +137,7 @@ impl Lost {
         self
     }
 
-    /// Whether anything that runs can notice.
+    /// Whether a server is lost or a link with an active address goes down.
     fn is_felt(&self, state: &State) -> bool {
         let networks = state.settings.as_ref().map(|settings| &settings.value.networks);
         let addresses = |(server, network): &(ServerName, NetworkName)| {
@@ -156,7 +151,7 @@ impl Lost {
         !self.servers.is_empty() || self.cables.iter().any(addresses)
     }
 
-    /// What is lost, with what carries nothing already.
+    /// These failures, plus the links that are already down.
     fn beside(&self, dark: &[Change]) -> Vec<Change> {
         let mut all = self.changes();
         let left = |change: &&Change| match change {
@@ -178,7 +173,7 @@ impl Lost {
     }
 }
 
-/// The servers that nobody hears any more when these cables are cut while `down` are down.
+/// The servers that become isolated when the links in `cut` fail while the servers in `down` are down.
 pub(super) fn isolated(
     picture: &Picture,
     cut: &BTreeSet<(ServerName, NetworkName)>,
@@ -206,7 +201,7 @@ fn up(picture: &Picture) -> Vec<ServerName> {
     servers.into_iter().map(|(name, _)| name.clone()).collect()
 }
 
-/// Cables that carry nothing now, of servers that have no address on them: what came there would lack it.
+/// The links that are down and carry no address now. A group that moved there would lack its link.
 fn dark(picture: &Picture, broken: &BTreeSet<(ServerName, NetworkName)>) -> Vec<Change> {
     let cables =
         broken.iter().map(|cable| Lost { servers: BTreeSet::new(), cables: BTreeSet::from([cable.clone()]) });
@@ -215,14 +210,14 @@ fn dark(picture: &Picture, broken: &BTreeSet<(ServerName, NetworkName)>) -> Vec<
     idle.flat_map(|lost| lost.changes()).collect()
 }
 
-/// Groups that do not run even though nothing more is lost.
+/// The groups that are down even without a further failure.
 fn down_now(picture: &Picture, dark: &[Change]) -> BTreeSet<GroupName> {
     played(picture, dark, "").map(|now| now.down.into_iter().collect()).unwrap_or_default()
 }
 
 struct Played<'a> {
     picture: &'a Picture,
-    /// By what is lost together: many cables end in the same thing.
+    /// A cache: many link failures have the same effect.
     rows: BTreeMap<Lost, (Vec<Interruption>, Vec<GroupName>, Ended)>,
     down_now: BTreeSet<GroupName>,
     dark: Vec<Change>,
@@ -232,7 +227,7 @@ impl Played<'_> {
     fn row(&mut self, loss: Loss, lost: Lost, cut_off: Vec<ServerName>) -> Row {
         let lost = lost.that_matters(&self.picture.state);
         if !lost.is_felt(&self.picture.state) {
-            // Everybody is heard on another path, and no address runs on this one.
+            // Every server has another heartbeat path, and no address uses this link.
             return Row { loss, cut_off, interruptions: Vec::new(), down: Vec::new(), ended: Ended::Settled };
         }
         let Self { picture, rows, down_now, dark } = self;
@@ -243,7 +238,7 @@ impl Played<'_> {
                     let down = forecast.down.into_iter().filter(|group| !down_now.contains(group));
                     (interrupts.collect(), down.collect(), forecast.ended)
                 }
-                // Only servers that are up, and networks that are configured, are lost here.
+                // Cannot happen: the matrix loses only running servers and configured networks.
                 Err(_) => (Vec::new(), Vec::new(), Ended::Settled),
             }
         });
@@ -252,7 +247,7 @@ impl Played<'_> {
     }
 }
 
-/// Who is plugged into which heartbeat network.
+/// The links of the servers to the heartbeat networks.
 struct Cables {
     servers: Vec<ServerName>,
     networks: Vec<NetworkName>,
@@ -285,8 +280,8 @@ impl Cables {
         Self { servers: servers.to_vec(), networks, plugged }
     }
 
-    /// The servers that hear no other one when these cables carry nothing: all that are not in the
-    /// largest part that still holds together (the one with the lowest number among equals).
+    /// The servers outside the largest connected partition when these links are down. Among partitions of
+    /// equal size, the one with the lowest server number wins.
     fn cut_off(&self, lost: impl Fn(&ServerName, &NetworkName) -> bool) -> Vec<ServerName> {
         let left: Vec<&(ServerName, NetworkName)> =
             self.plugged.iter().filter(|(server, network)| !lost(server, network)).collect();

@@ -1,4 +1,7 @@
-//! Which server runs which group. The only place that chooses servers.
+//! Placement: decides which server runs each group. No other module chooses servers.
+//!
+//! A *unit* is a group, either configured or generated for one instance of a resource. A *target* is the
+//! resource or type that a dependency names, and its *members* are the resources that satisfy it.
 
 mod board;
 pub mod candidate;

@@ -1,18 +1,17 @@
-//! What has to be looked at before what, and which of them wait for one another in a circle.
+//! Orders a dependency graph, dependencies first, and finds its cycles.
 
-/// The nodes of a graph in an order in which what an edge leads to comes first, and their circles.
 #[derive(Debug)]
 pub(super) struct Order {
-    /// Every node, what it leads to before it wherever that is possible.
+    /// Every node, after the nodes that it points to, except within a cycle.
     pub(super) nodes: Vec<usize>,
-    /// Nodes of the same circle have the same number.
+    /// Each node's strongly connected component.
     pub(super) circle: Vec<usize>,
 }
 
 const UNSEEN: usize = usize::MAX;
 
 impl Order {
-    /// Tarjan's components, without recursion: chains are as long as configurations are.
+    /// Tarjan's algorithm, iterative because a dependency chain can be as long as the configuration.
     pub(super) fn of(edges: &[Vec<usize>]) -> Self {
         let count = edges.len();
         let mut seen = vec![UNSEEN; count];

@@ -1,10 +1,9 @@
-//! The placement decision: from a snapshot of the registry to the commands that should follow.
+//! The placement decision: a pure function from a registry snapshot to commands.
 //!
-//! Decided on the Raft leader only, over all units together: pools are filled, running units that
-//! must go are released, and vacant ones are placed. What runs well is never moved for balance or
-//! for a preference. Every decision names the objects it read (R12), so that it is refused if one
-//! of them has moved on. The same input twice gives the same decisions; when they have been
-//! applied, it gives none.
+//! The Raft leader runs it over all units together: it fills the server pools, releases the units that must
+//! move or stop, and places the unowned ones. A healthy unit is never moved for load balance or for a
+//! preference. Every decision lists the objects that it read (R12), and is refused if one of them has
+//! changed. The function is deterministic, and yields nothing once its decisions have been applied.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -22,14 +21,12 @@ use crate::{
     },
 };
 
-/// What placement decides from.
 #[derive(Clone, Debug)]
 pub struct Input<'a> {
-    /// The registry.
     pub state: &'a State,
     /// The servers whose lease the leader is renewing.
     pub fit: &'a BTreeSet<ServerName>,
-    /// How long this leader has been deciding: a cold start waits a little for home servers.
+    /// The time since this leader began placing. A cold start waits briefly for home servers.
     pub since_start: Duration,
 }
 
@@ -39,7 +36,7 @@ pub fn decide(input: &Input<'_>) -> Vec<Decision> {
     decide_aloud(input).0
 }
 
-/// Decides for all units, and says which final actions are not taken.
+/// Like [`decide`], and also returns the withheld final actions.
 #[must_use]
 pub fn decide_aloud(input: &Input<'_>) -> (Vec<Decision>, Vec<Withheld>) {
     decide_damped(input, &BTreeSet::new())
@@ -62,9 +59,8 @@ pub(super) struct Round<'a> {
     pub(super) board: Board<'a>,
     decisions: Vec<Decision>,
     pub(super) mode: ClusterMode,
-    /// Pools need not be filled first.
+    /// Whether pool membership is unchanged in this round.
     pub(super) pools_settled: bool,
-    /// The final actions that are not taken.
     pub(super) withheld: Vec<Withheld>,
 }
 
@@ -82,7 +78,7 @@ impl<'a> Round<'a> {
     }
 }
 
-/// Server pools are filled before anything that they say is looked at.
+/// Fills the server pools. Units that depend on pools wait until that has been applied.
 fn fill_pools(state: &State) -> Option<Decision> {
     if state.pools.is_empty() && state.pool_members.is_none() {
         return None;

@@ -1,13 +1,12 @@
-//! Which server is in which server pool.
+//! Assigns servers to server pools.
 //!
-//! Pools are filled to their minimum in order of importance, and then, in order of importance, from
-//! the rest up to their maximum; what is left is in `Free`. Present members stay wherever the rules
-//! allow: a pool below its minimum takes from `Free` first, then from pools above theirs, then from
-//! less important ones. Pools of the same importance do not take from one another below the minimum,
-//! and nobody's server is taken for what a pool may have above its own.
+//! Pools are filled to their minimum in order of importance, then to their maximum in the same order. The
+//! remaining servers are in `Free`. Members stay where the rules allow. A pool below its minimum takes from
+//! `Free` first, then from pools above their minimum, then from less important pools. It never takes a pool
+//! of equal importance below its minimum, and no pool takes another's server to grow beyond its own minimum.
 //!
-//! The rules are one objective, compared part by part ([`Cost`]); [`matching`] finds its optimum, so
-//! that a server goes by way of other pools where that helps.
+//! These rules form one lexicographic objective ([`Cost`]). [`matching`] finds its optimum, which may involve
+//! a chain of moves between pools.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,9 +23,7 @@ mod matching;
 
 use matching::{Cost, Problem};
 
-/// The pool of each available server; those that are not named are in `Free`.
-///
-/// Filling what was filled so changes nothing.
+/// The pool of each available server; servers in `Free` are omitted. Idempotent.
 #[must_use]
 pub fn fill(state: &State, available: &BTreeSet<ServerName>) -> BTreeMap<ServerName, PoolName> {
     let named = generic_servers(state);
@@ -42,7 +39,7 @@ pub fn fill(state: &State, available: &BTreeSet<ServerName>) -> BTreeMap<ServerN
     members
 }
 
-/// The servers that are in `Generic`: those that something placed in `Generic` names.
+/// The servers in `Generic`: those listed by a resource or group that is placed in `Generic`.
 #[must_use]
 pub fn generic_servers(state: &State) -> BTreeSet<&ServerName> {
     let generic = |pools: &[PoolName]| pools.iter().any(|pool| pool.as_str() == GENERIC);
@@ -59,21 +56,20 @@ pub fn generic_servers(state: &State) -> BTreeSet<&ServerName> {
     hosting.chain(listed).collect()
 }
 
-/// Whether a pool would have a server: its list has it, or is empty.
+/// Whether a pool accepts a server. An empty list accepts all.
 #[must_use]
 pub fn takes(pool: &PoolConfig, server: &ServerName) -> bool {
     pool.servers.is_empty() || pool.servers.contains(server)
 }
 
-/// One filling: servers and pools by number, the pool after the last being `Free`.
+/// The assignment problem, with servers and pools as indices. The index after the last pool is `Free`.
 struct Filling<'a> {
     servers: Vec<&'a ServerName>,
     /// The more important first, then by name.
     pools: Vec<(&'a PoolName, &'a PoolConfig)>,
     /// For each pool, how many different importances are above its own.
     rank: Vec<usize>,
-    /// The pool that each server is in now, `Free` being none, and one that is configured no more
-    /// being what it is not: `Free`.
+    /// Each server's current pool; `None` for `Free` and for a pool that is no longer configured.
     present: Vec<Option<usize>>,
 }
 
@@ -113,8 +109,8 @@ impl<'a> Filling<'a> {
         named.collect()
     }
 
-    // The parts of the cost, the weightiest first: the minima of each importance together, servers
-    // taken out of a pool, the minimum of each pool, the size of each pool, servers taken from Free.
+    // The cost components, most significant first: the total of the minima for each importance, servers taken
+    // from a pool, each pool's minimum, each pool's size, servers taken from `Free`.
 
     fn minima_of_rank(&self, pool: usize) -> usize {
         self.rank.get(pool).copied().unwrap_or_default()

@@ -1,5 +1,4 @@
-//! One round of deciding with everything that it was computed from: what the journal keeps, and
-//! what a replay decides on again.
+//! The input and output of a placement round, as stored in the decision journal for replay.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -13,10 +12,10 @@ use crate::{
     time::millis,
 };
 
-/// What placement decided from: an input that can be kept.
+/// The serializable input of a placement round.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecordedInput {
-    /// The registry, without what no decision reads: history, old configurations and tokens.
+    /// The registry without history, old configurations and tokens, which placement never reads.
     pub state: State,
     /// The servers whose lease the leader was renewing.
     pub fit: BTreeSet<ServerName>,
@@ -28,14 +27,14 @@ pub struct RecordedInput {
     pub damped: BTreeSet<ServerName>,
 }
 
-/// A decision that can be kept.
+/// A serializable [`Decision`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Decided {
     /// What.
     pub command: Command,
     /// Why.
     pub reason: Reason,
-    /// What it was computed from.
+    /// The registry objects that the decision read, with their revisions.
     pub read: Vec<(Key, Revision)>,
 }
 
@@ -46,7 +45,6 @@ impl From<Decision> for Decided {
 }
 
 impl RecordedInput {
-    /// Keeps an input.
     #[must_use]
     pub fn of(state: &State, fit: &BTreeSet<ServerName>, since_start: Duration) -> Self {
         let state = State {
@@ -58,7 +56,7 @@ impl RecordedInput {
         Self { state, fit: fit.clone(), since_start, damped: BTreeSet::new() }
     }
 
-    /// Decides again.
+    /// Replays the round.
     #[must_use]
     pub fn decide(&self) -> Vec<Decided> {
         let Self { state, fit, since_start, damped } = self;

@@ -1,4 +1,4 @@
-//! Running units that must go: why, and in which order.
+//! Decides which running units must be released, why, and in which order.
 
 use std::collections::BTreeSet;
 
@@ -34,11 +34,10 @@ pub(super) struct Releases<'b, 'a> {
     board: &'b mut Board<'a>,
     mode: ClusterMode,
     pools_settled: bool,
-    /// With how many units each one goes because of another: those go first.
+    /// Each decision with its depth in the chain of stop dependencies. The deepest come first.
     decided: Vec<(usize, UnitId, Decision)>,
-    /// The servers that final actions of this round take away.
+    /// The servers that this round's final actions take down.
     going: Vec<ServerId>,
-    /// The final actions that are not taken.
     withheld: Vec<Withheld>,
 }
 
@@ -61,7 +60,7 @@ impl<'b, 'a> Releases<'b, 'a> {
         Self { board, mode, pools_settled, decided: Vec::new(), going: Vec::new(), withheld: Vec::new() }
     }
 
-    /// Decides, what depends on others before what it depends on.
+    /// Returns the releases, dependants before their dependencies.
     pub(super) fn decide(mut self) -> (Vec<Decision>, Vec<Withheld>) {
         let owned: Vec<UnitId> =
             (0..self.board.snapshot.units.len()).filter(|unit| self.owner(*unit).is_some()).collect();
@@ -90,7 +89,7 @@ impl<'b, 'a> Releases<'b, 'a> {
         self.board.snapshot.units[unit].owner
     }
 
-    /// It may not stay, whatever else is true.
+    /// The release of a unit that may not stay on its owner, whatever its health.
     fn forced(&self, unit: UnitId) -> Option<Release> {
         let of = &self.board.snapshot.units[unit];
         let config = of.config?;
@@ -106,7 +105,7 @@ impl<'b, 'a> Releases<'b, 'a> {
             return Some(Release { to, ..Release::because(Reason::NotConfigured) });
         }
         if owner.presence?.mode != ServerMode::Active {
-            // Taking a server down counts as its failure.
+            // A server's shutdown counts as a failover.
             let (to, server) = (self.next(unit, StartEvent::Failover), owner.name.clone());
             let release = Release::because(Reason::ServerLeaving { server });
             return Some(Release { to, event: StartEvent::Failover, ..release });
@@ -123,8 +122,7 @@ impl<'b, 'a> Releases<'b, 'a> {
         None
     }
 
-    /// Its server is on standby: it goes where it can run. What is healthy is not stopped for that, unless
-    /// an operator said so.
+    /// Moves a unit off a server on standby. A unit with no destination is stopped only with `force`.
     fn go_from_standby(&self, unit: UnitId, force: bool) -> Option<Release> {
         let of = &self.board.snapshot.units[unit];
         let server = self.board.snapshot.servers[of.owner?].name.clone();
@@ -140,7 +138,7 @@ impl<'b, 'a> Releases<'b, 'a> {
         (release.to.is_some() || force).then_some(release)
     }
 
-    /// Units that lost what they rely on, and in turn those that rely on them.
+    /// Releases the units that have lost a stop dependency, transitively.
     fn losses(&mut self, owned: Vec<UnitId>) {
         let only_leaving = self.mode == ClusterMode::Suspended;
         for unit in owned {
@@ -151,7 +149,7 @@ impl<'b, 'a> Releases<'b, 'a> {
         }
     }
 
-    /// Releases a unit that lost what it relies on, then whatever relies on that unit.
+    /// Releases a unit that has lost a stop dependency, then its dependants.
     fn follow(&mut self, unit: UnitId, lost: Option<Lost>, depth: usize) {
         let mut left = vec![(unit, lost, depth)];
         while let Some((unit, lost, depth)) = left.pop() {
@@ -171,7 +169,7 @@ impl<'b, 'a> Releases<'b, 'a> {
         }
     }
 
-    /// The units that lose what they rely on when this one goes.
+    /// The units that lose a stop dependency when this one is released.
     fn losers(&self, unit: UnitId) -> Vec<(UnitId, Lost)> {
         let only_leaving = self.mode == ClusterMode::Suspended;
         let served = self.board.snapshot.units[unit].serves.iter();
@@ -182,13 +180,13 @@ impl<'b, 'a> Releases<'b, 'a> {
         rely.filter_map(|id| Some((id, self.board.lost(id, only_leaving)?))).collect()
     }
 
-    /// It could stay, but should not: a failure, a better place.
+    /// Handles a unit that may stay on its owner: a missing prerequisite, a failure, dispersion or failback.
     fn by_itself(&mut self, unit: UnitId) {
         let of = &self.board.snapshot.units[unit];
         let (Some(config), Some(owner)) = (of.config, of.owner) else { return };
         let Some(report) = of.entry.report.as_ref().map(|report| &report.value) else { return };
         if report.epoch != of.entry.ownership.value.epoch {
-            return; // from before
+            return; // a stale report
         }
         if let Some(release) = self.better_off(unit, config, owner) {
             self.release(unit, 0, release);
@@ -202,9 +200,8 @@ impl<'b, 'a> Releases<'b, 'a> {
         }
     }
 
-    /// Something of the outside that it needs is missing here, and the best of the others has said that
-    /// there it is not. While that one has not looked, it is waited for; where it is missing everywhere,
-    /// nothing follows.
+    /// Fails over when an external prerequisite is missing here and the best other server has reported that
+    /// it has it. Waits for that server's report. Does nothing if the prerequisite is missing everywhere.
     fn better_off(&self, unit: UnitId, config: &GroupConfig, owner: ServerId) -> Option<Release> {
         let of = &self.board.snapshot.units[unit];
         let lack = &self.board.snapshot.state.lacking.get(of.name)?.value;
@@ -220,14 +217,14 @@ impl<'b, 'a> Releases<'b, 'a> {
         }
         let (server, to) = (self.board.snapshot.servers[owner].name, self.board.snapshot.servers[next].name);
         let reason = Reason::Lacks { resource: lack.resource.clone(), server: server.clone() };
-        // Counted, so that it does not go home while that is so.
+        // Counted as a failure, which prevents failback in the meantime.
         let charge = Some(Charge::Resource(lack.resource.clone()));
         let read = vec![Key::Facts(of.name.clone())];
         let (to, event) = (Some(to.clone()), StartEvent::Failover);
         Some(Release { to, event, charge, read, ..Release::because(reason) })
     }
 
-    /// It is being released. Only a failed stop asks for more, and only once.
+    /// For a unit that is being released: escalates a failed stop, once.
     fn stop_failed(&mut self, unit: UnitId) {
         let of = &self.board.snapshot.units[unit];
         let Some(GroupReport { epoch, failed: Some(failed), .. }) =
@@ -243,7 +240,7 @@ impl<'b, 'a> Releases<'b, 'a> {
         }
     }
 
-    /// The owner could not keep it running by itself.
+    /// Escalates a failure that the owner could not recover locally.
     fn failed(&mut self, unit: UnitId, failed: &FailedResource) {
         let of = &self.board.snapshot.units[unit];
         let (Some(config), Some(owner)) = (of.config, of.owner) else { return };
@@ -269,7 +266,8 @@ impl<'b, 'a> Releases<'b, 'a> {
                 let epoch = of.entry.ownership.value.epoch;
                 let (group, resource) = (of.name.clone(), failed.resource.clone());
                 let command = Command::Finally { group, epoch, resource, action };
-                // Of two that are decided on at about the same time, the second finds the first gone.
+                // Read every server's presence, so that the second of two concurrent final actions is
+                // refused.
                 let all = self.board.snapshot.state.servers.keys().cloned().map(Key::Presence);
                 let decision = self.board.decision(unit, command, reason, all);
                 self.decided.push((0, unit, decision));
@@ -278,7 +276,7 @@ impl<'b, 'a> Releases<'b, 'a> {
         }
     }
 
-    /// Whether a final action may take a server away. All go when the cluster is shut down.
+    /// Whether a final action may take a server down. It always may during a cluster shutdown.
     fn may_follow(&self, action: FinalAction, server: ServerId) -> Result<(), Because> {
         if matches!(self.mode, ClusterMode::Stopping(_)) || self.going.contains(&server) {
             return Ok(());
@@ -286,7 +284,8 @@ impl<'b, 'a> Releases<'b, 'a> {
         self.board.can_do_without(server, action, &self.going)
     }
 
-    /// It shares its server with what it avoids, and a server has joined since.
+    /// Active dispersion: moves a unit that shares a server with a dispersion target to a server that has
+    /// joined since.
     fn disperse(&self, unit: UnitId, config: &GroupConfig, owner: ServerId) -> Option<Release> {
         let of = &self.board.snapshot.units[unit];
         let newer = |presence: &Presence| presence.started > of.entry.ownership.modified;
@@ -315,7 +314,7 @@ impl<'b, 'a> Releases<'b, 'a> {
         })
     }
 
-    /// It runs well away from home, and home is back.
+    /// Moves a healthy unit back to an eligible server that is earlier in its list.
     fn failback(&self, unit: UnitId, config: &GroupConfig, owner: ServerId) -> Option<Release> {
         if config.failback == Automatic::Manual || config.placement == Placement::Balanced || !config.enabled
         {
@@ -344,7 +343,7 @@ impl<'b, 'a> Releases<'b, 'a> {
         Some(Release { to, read, ..Release::because(Reason::HomeIsBack { server }) })
     }
 
-    /// The best server other than its owner that could take it.
+    /// The best eligible server other than the owner.
     fn next(&self, unit: UnitId, event: StartEvent) -> Option<ServerName> {
         let best = self.next_among(unit, event, |_| true)?;
         Some(self.board.snapshot.servers[best].name.clone())
@@ -364,7 +363,7 @@ impl<'b, 'a> Releases<'b, 'a> {
         self.board.rank(unit, &others, None).first().map(|(_, best)| *best)
     }
 
-    /// Decides on a release, and on those that follow from it.
+    /// Releases a unit and its dependants.
     fn release(&mut self, unit: UnitId, depth: usize, release: Release) {
         self.keep(unit, depth, release);
         for (id, lost) in self.losers(unit) {
@@ -389,7 +388,7 @@ impl<'b, 'a> Releases<'b, 'a> {
 }
 
 impl Board<'_> {
-    /// A decision about a unit, with what every decision about one reads.
+    /// Builds a decision about a unit. Its read set is the unit's own keys and the cluster mode, plus `also`.
     pub(super) fn decision(
         &self,
         unit: UnitId,
@@ -409,7 +408,7 @@ impl Board<'_> {
         Decision { command, reason, read: reads(self.snapshot.state, keys.into_iter().chain(also)) }
     }
 
-    /// What has to stay as it is for a unit's hard dependencies to hold on a server.
+    /// The keys that must not change for a unit's hard dependencies to hold on a server.
     pub(super) fn dependency_keys(&self, unit: UnitId, server: ServerId) -> Vec<Key> {
         let ups = self.hard(unit).filter_map(|(target, intermediate, global)| {
             self.first_up(target, unit, (!global).then_some(server), intermediate)

@@ -1,5 +1,5 @@
-//! Why a unit is where it is, or why it is nowhere, and why it is not on each other server: what
-//! the decision itself would say now.
+//! Explains the placement of a unit: why it is on its server or on none, and how every other server compares.
+//! It runs the real placement logic on the current state.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -28,21 +28,20 @@ use crate::{
     },
 };
 
-/// All that there is to say about the place of one unit.
+/// The explanation of one unit's placement.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
     /// Which.
     pub unit: GroupName,
-    /// Where it is, or why it is nowhere.
     pub place: Place,
     /// Every configured server, by number.
     pub servers: Vec<(ServerName, Standing)>,
-    /// The final action that it asks for and that is not taken.
+    /// The unit's final action, if it is being withheld.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub withheld: Option<Withheld>,
 }
 
-/// Where a unit is, or why it is nowhere.
+/// A unit's server, or the reason why it has none.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "is", rename_all = "snake_case")]
 pub enum Place {
@@ -50,7 +49,6 @@ pub enum Place {
     Owned {
         /// Which.
         server: ServerName,
-        /// Why it was given the unit.
         because: Reason,
     },
     /// A server owns it and should release it.
@@ -60,60 +58,59 @@ pub enum Place {
         /// Why.
         because: Reason,
     },
-    /// Nobody owns it; it is given to this server now.
+    /// It has no owner, and is being assigned to this server.
     Goes {
         /// Which.
         server: ServerName,
     },
-    /// Nobody owns it.
+    /// It has no owner.
     Nowhere {
         /// Why.
         because: Idle,
     },
 }
 
-/// Why nobody owns a unit.
+/// Why a unit has no owner.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "why", rename_all = "snake_case")]
 pub enum Idle {
-    /// It is disabled.
     Disabled,
-    /// It is not wanted.
+    /// Its desired state is offline.
     NotWanted,
-    /// It is about to be wanted: something has started that brings it back.
+    /// A pullup dependency has started, so its desired state is about to become online.
     PulledUp {
         /// What.
         by: GroupName,
     },
     /// Its failover is manual: an operator starts it again.
     OperatorStarts,
-    /// It stopped with something that it depends on, and nothing has brought it back.
+    /// It stopped with a dependency, and nothing has pulled it up since.
     StoppedWith {
         /// What.
         on: GroupName,
     },
-    /// No server could take it.
+    /// No server is eligible.
     NoServer,
-    /// No server that could take it has a good copy of one of its volumes (R40).
+    /// No otherwise eligible server has an up-to-date replica of one of its volumes (R40).
     WaitsForCopy {
         /// Which volume.
         volume: VolumeName,
-        /// The servers with a good copy.
+        /// The servers with an up-to-date replica.
         on: BTreeSet<ServerName>,
     },
-    /// Another group has not let go of something that only one can have.
+    /// Another group has not yet released an address, mount or volume that it needs.
     StillHeld {
         /// Which group.
         by: GroupName,
         /// What.
         thing: Thing,
     },
-    /// It needs something that is not up where it could run.
+    /// A hard dependency is not up on any eligible server.
     Needs {
         /// What.
         named: Named,
     },
-    /// It starts after something that is starting.
+    /// It waits for a weak dependency that is starting.
     StartsAfter {
         /// What.
         named: Named,
@@ -125,40 +122,39 @@ pub enum Idle {
     },
     /// The cluster has just started, and a better server may be up in a moment.
     WaitsForServers,
-    /// More of the others can run without it.
+    /// More related units can run without it.
     GivesWay,
     /// Server pools are filled first.
     PoolsFirst,
-    /// The cluster is suspended: nothing starts by itself.
+    /// The cluster is suspended: nothing starts automatically.
     Suspended,
     /// The cluster is being shut down.
     Stopping,
 }
 
-/// How one server stands for a unit.
+/// A server's status as a candidate for a unit.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "is", rename_all = "snake_case")]
 pub enum Standing {
     /// It owns the unit.
     Owner,
-    /// It could not take it.
+    /// It is not eligible.
     Rejected {
         /// Why.
         why: Rejection,
     },
-    /// It could take it, and is the best that could.
+    /// It is the best eligible server.
     Best {
-        /// The rule by which it is better than the next, when there is a next.
+        /// The rule by which it beats the runner-up, if there is one.
         by: Option<Rule>,
     },
-    /// It could take it, but another one is better.
+    /// It is eligible, but another server is better.
     Worse {
         /// Which.
         than: ServerName,
-        /// By which rule.
         by: Rule,
     },
-    /// It could take it and would be chosen now, but what runs is not moved for that.
+    /// It is better than the owner, but a running unit is not moved for a preference.
     Stays {
         /// The rule by which it would be better.
         by: Rule,
@@ -222,8 +218,8 @@ fn place(board: &Board<'_>, unit: UnitId, mode: ClusterMode, verdict: Option<Ver
 }
 
 impl Board<'_> {
-    /// Some server could take the unit if only its copy of a volume were good (R40), or another group had
-    /// let go of what it needs.
+    /// The reason, if some server is ineligible because of an outdated replica (R40) or of something that
+    /// another group still holds.
     fn waits_for(&self, unit: UnitId) -> Option<Idle> {
         let listed = (0..self.snapshot.servers.len()).filter(|server| self.lists(unit, *server).is_ok());
         let mut refused = listed.filter_map(|server| self.allows(unit, server).err());
@@ -234,7 +230,7 @@ impl Board<'_> {
         })
     }
 
-    /// Every server by number, with how it stands for a unit.
+    /// The status of every server for a unit, by server number.
     fn standings(&self, unit: UnitId) -> Vec<(ServerName, Standing)> {
         let mut all: Vec<ServerId> = (0..self.snapshot.servers.len()).collect();
         all.sort_by_key(|server| self.snapshot.servers[*server].number);
@@ -308,7 +304,7 @@ impl Board<'_> {
     }
 }
 
-/// A server against the owner, or else against the best of the others.
+/// Compares a server with the owner or, without one, with the best other server.
 fn compare(
     rank: Option<&Rank>,
     other: Option<ServerName>,
@@ -341,13 +337,13 @@ impl fmt::Display for Idle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Disabled => f.write_str("it is disabled"),
-            Self::NotWanted => f.write_str("it is not wanted online"),
-            Self::PulledUp { by } => write!(f, "{by} has started, and brings it back"),
-            Self::OperatorStarts => f.write_str("its failover is manual: an operator starts it again"),
+            Self::NotWanted => f.write_str("its desired state is offline"),
+            Self::PulledUp { by } => write!(f, "{by} has started and pulls it up"),
+            Self::OperatorStarts => f.write_str("its failover is manual: an operator must start it"),
             Self::StoppedWith { on } => {
-                write!(f, "it stopped with {on}, and nothing that brings it back has started since")
+                write!(f, "it stopped with {on}, and no pullup dependency has started since")
             }
-            Self::NoServer => f.write_str("no server could take it"),
+            Self::NoServer => f.write_str("no server is eligible"),
             Self::WaitsForCopy { volume, on } => {
                 write!(f, "it waits for {}, which alone has a good copy of {volume}", names(on))
             }
@@ -361,9 +357,9 @@ impl fmt::Display for Idle {
             Self::WaitsForServers => {
                 f.write_str("the cluster has just started, and a better server may be up in a moment")
             }
-            Self::GivesWay => f.write_str("more of what hangs together with it can run without it"),
-            Self::PoolsFirst => f.write_str("server pools are filled first"),
-            Self::Suspended => f.write_str("the cluster is suspended, and nothing starts by itself"),
+            Self::GivesWay => f.write_str("more related groups can run without it"),
+            Self::PoolsFirst => f.write_str("it waits for the server pools to be filled"),
+            Self::Suspended => f.write_str("the cluster is suspended, so nothing starts automatically"),
             Self::Stopping => f.write_str("the cluster is being shut down"),
         }
     }
@@ -374,10 +370,10 @@ impl fmt::Display for Standing {
         match self {
             Self::Owner => f.write_str("it runs there"),
             Self::Rejected { why } => write!(f, "{why}"),
-            Self::Best { by: None } => f.write_str("the only one that could take it"),
+            Self::Best { by: None } => f.write_str("the only eligible server"),
             Self::Best { by: Some(by) } => write!(f, "the best: {by}"),
             Self::Worse { than, by } => write!(f, "{than} is better: {by}"),
-            Self::Stays { by } => write!(f, "{by}, but what runs is not moved for that"),
+            Self::Stays { by } => write!(f, "{by}, but a running group is not moved for that"),
         }
     }
 }

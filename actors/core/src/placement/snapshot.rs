@@ -1,5 +1,5 @@
-//! The registry as placement needs it: servers and units with dense numbers, what dependencies name,
-//! and who has it where. Built once for each decision, in one walk over the registry.
+//! An index of the registry for placement: servers, units and dependency targets with dense ids, and the
+//! members of each target by server. Built once per round, in one pass.
 
 use std::collections::BTreeMap;
 
@@ -13,30 +13,28 @@ use crate::{
     types,
 };
 
-/// A server's place in [`Snapshot::servers`].
+/// An index into [`Snapshot::servers`].
 pub(super) type ServerId = usize;
-/// A unit's place in [`Snapshot::units`].
+/// An index into [`Snapshot::units`].
 pub(super) type UnitId = usize;
-/// A place in [`Snapshot::targets`].
+/// An index into [`Snapshot::targets`].
 pub(super) type TargetId = usize;
 
-/// The deepest type tree that is followed. Deeper ones, and circles, are refused where types are
-/// checked.
+/// The depth limit for type inheritance. Type validation refuses deeper trees and cycles.
 const DEEPEST_TYPE: usize = 64;
 
 /// The registry, indexed.
 #[derive(Debug)]
 pub(super) struct Snapshot<'a> {
     pub(super) state: &'a State,
-    /// By name.
+    /// Sorted by name.
     pub(super) servers: Vec<Server<'a>>,
-    /// By name.
+    /// Sorted by name.
     pub(super) units: Vec<Unit<'a>>,
-    /// What dependencies name, each once.
+    /// The distinct resources and types that dependencies name.
     pub(super) targets: Vec<Target<'a>>,
 }
 
-/// One server.
 #[derive(Debug)]
 pub(super) struct Server<'a> {
     pub(super) name: &'a ServerName,
@@ -46,22 +44,22 @@ pub(super) struct Server<'a> {
     pub(super) pool: &'a str,
 }
 
-/// One group, written by an operator or made for an instance.
+/// A group, either configured or generated for an instance.
 #[derive(Debug)]
 pub(super) struct Unit<'a> {
     pub(super) name: &'a GroupName,
     pub(super) entry: &'a GroupEntry,
     pub(super) config: Option<&'a GroupConfig>,
     pub(super) owner: Option<ServerId>,
-    /// What it asks of others to start.
+    /// Its start dependencies.
     pub(super) start: Vec<(TargetId, StartKind)>,
-    /// What takes it down.
+    /// Its stop dependencies.
     pub(super) stop: Vec<(TargetId, &'a StopDependency)>,
     /// The targets that it has members in, each once.
     pub(super) serves: Vec<TargetId>,
 }
 
-/// What a dependency names, and who that is.
+/// A resource or type that a dependency names, with the resources that satisfy it.
 #[derive(Debug)]
 pub(super) struct Target<'a> {
     pub(super) named: &'a Named,
@@ -70,9 +68,9 @@ pub(super) struct Target<'a> {
     pub(super) at: BTreeMap<ServerId, Vec<Member>>,
     /// The units that have a stop dependency on it.
     pub(super) stops: Vec<UnitId>,
-    /// The units that need it to start.
+    /// The units that have a hard start dependency on it.
     pub(super) needed_by: Vec<UnitId>,
-    /// The last falls, by server, and on any of them.
+    /// When members last went down: by server, and under `None` on any server.
     falls: BTreeMap<Option<ServerId>, Falls>,
 }
 
@@ -81,18 +79,17 @@ pub(super) struct Target<'a> {
 pub(super) struct Member {
     pub(super) unit: UnitId,
     pub(super) standing: Standing,
-    /// The change at which it came online last.
+    /// The revision at which it last came online.
     pub(super) rose: Revision,
 }
 
-/// How a member does under its present owner. That it should be released plays no part here.
+/// A member's state under its current owner, regardless of a pending release.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Standing {
-    /// Nobody owns it.
+    /// It has no owner.
     Nowhere,
-    /// On its way up, or not known yet.
+    /// Starting, or not reported yet.
     Pending,
-    /// Online.
     Online,
     /// Online, but without its service.
     Intermediate,
@@ -101,7 +98,7 @@ pub(super) enum Standing {
 }
 
 impl Standing {
-    /// Whether that is enough for a dependency.
+    /// Whether this state satisfies a dependency.
     pub(super) fn is_up(self, intermediate: bool) -> bool {
         self == Self::Online || intermediate && self == Self::Intermediate
     }
@@ -113,8 +110,8 @@ struct Falls {
     fell: Latest,
 }
 
-/// The latest of something, and the latest of any other unit: a unit's dependencies never mean
-/// itself.
+/// The latest occurrence of an event, and the latest in any other unit, because a unit never satisfies its
+/// own dependencies.
 #[derive(Clone, Copy, Debug, Default)]
 struct Latest {
     first: Option<(Revision, UnitId)>,
@@ -141,8 +138,7 @@ impl Latest {
 }
 
 impl Target<'_> {
-    /// The last change at which a member of another unit than `unit` ended to be up, on a server or
-    /// anywhere.
+    /// The last revision at which a member outside `unit` went down, on one server or on any.
     pub(super) fn last_fall(
         &self,
         unit: UnitId,
@@ -155,7 +151,6 @@ impl Target<'_> {
 }
 
 impl<'a> Snapshot<'a> {
-    /// Indexes a registry.
     pub(super) fn new(state: &'a State) -> Self {
         let pools = state.pool_members.as_ref().map(|members| &members.value);
         let servers: Vec<Server<'a>> = state
@@ -194,17 +189,15 @@ impl<'a> Snapshot<'a> {
         snapshot
     }
 
-    /// A server's number.
     pub(super) fn server(&self, name: &ServerName) -> Option<ServerId> {
         self.servers.binary_search_by(|server| server.name.cmp(name)).ok()
     }
 
-    /// A unit's number.
     pub(super) fn unit(&self, name: &GroupName) -> Option<UnitId> {
         self.units.binary_search_by(|unit| unit.name.cmp(name)).ok()
     }
 
-    /// Gives a number to everything that a dependency names.
+    /// Assigns an id to every dependency target.
     fn name_targets(&mut self) {
         let mut known: BTreeMap<&'a Named, TargetId> = BTreeMap::new();
         let targets = &mut self.targets;
@@ -299,7 +292,7 @@ impl<'a> Snapshot<'a> {
     }
 }
 
-/// How a resource does under its unit's present owner.
+/// A resource's state under its unit's current owner.
 fn standing(entry: &GroupEntry, resource: &ResourceName) -> Standing {
     if entry.ownership.value.owner.is_none() {
         return Standing::Nowhere;
@@ -314,7 +307,7 @@ fn standing(entry: &GroupEntry, resource: &ResourceName) -> Standing {
     }
 }
 
-/// The type of a member. That of an instance is written in its definition.
+/// A member's type. An instance takes it from its definition.
 fn type_of<'a>(state: &'a State, instance: Option<&InstanceOf>, resource: &'a ResourceConfig) -> &'a str {
     if let Some(name) = &resource.type_name {
         return name.as_str();

@@ -1,5 +1,5 @@
-//! What a lease's end leaves of what runs: the groups that ask for something else than a stop. A
-//! preview for people; the guard acts by its records alone (R10).
+//! Previews which resources survive lease expiry, in groups whose `on_quorum_loss` is not `stop`. For display
+//! only: the guard acts on its records alone (R10).
 
 use std::fmt;
 
@@ -9,16 +9,15 @@ use crate::{
     registry::State,
 };
 
-/// A group of which something is left when its server loses its lease.
+/// A group with resources that survive the expiry of its server's lease.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Spared {
-    /// The group.
     pub group: GroupName,
     /// Its owner.
     pub server: ServerName,
-    /// These stand still, until a lease is held again or somebody else owned the group.
+    /// Frozen until the lease is regained or another server has owned the group.
     pub frozen: Vec<ResourceName>,
-    /// These run on.
+    /// Read-only resources that keep running.
     pub reading: Vec<ResourceName>,
 }
 
@@ -34,7 +33,7 @@ impl fmt::Display for Spared {
     }
 }
 
-/// What would be left on the servers that `lose` their lease.
+/// The resources that would survive on the servers that `lose` their lease.
 #[must_use]
 pub fn spared(state: &State, lose: impl Fn(&ServerName) -> bool) -> Vec<Spared> {
     let groups = state.groups.iter().filter_map(|(group, entry)| {

@@ -1,7 +1,7 @@
-//! A server on standby: where its units go, and when its time is over.
+//! Standby: where a server's units move, and when a timed standby ends.
 //!
-//! What must share a server, or stops with one another, leaves together or not at all: nothing that is
-//! healthy is stopped for a server that is only to be empty.
+//! Units that are colocated or linked by stop dependencies move together or not at all. Draining a server
+//! never stops a healthy unit.
 
 use std::collections::BTreeSet;
 
@@ -16,8 +16,8 @@ use crate::{
     time::WallTime,
 };
 
-/// The servers that take groups again, because it is `now` that late. Whoever leads next decides the same,
-/// so no time passes unseen; one that was prolonged meanwhile stays as it is (R12).
+/// Ends every standby that has expired by `now`. A new leader decides the same, so no expiry is missed. The
+/// decision is refused if the standby was extended meanwhile (R12).
 #[must_use]
 pub fn over(state: &State, now: WallTime) -> Vec<Decision> {
     let late = state.servers.keys().filter(|name| {
@@ -33,7 +33,7 @@ pub fn over(state: &State, now: WallTime) -> Vec<Decision> {
 }
 
 impl Board<'_> {
-    /// The best server to which a unit can go with all that hangs together with it.
+    /// The best server that can take a unit together with all of its related units.
     pub(super) fn way_out(&self, unit: UnitId) -> Option<ServerId> {
         let all = self.hang_together(unit);
         let exclusive = all.iter().filter(|one| self.exclusive_units.contains(one));
@@ -46,8 +46,8 @@ impl Board<'_> {
         self.rank(unit, &to, None).first().map(|(_, best)| *best)
     }
 
-    /// The units on the same server that a unit needs or stops with, and those that need it or stop with
-    /// it, in however many steps.
+    /// The units on the same server that are connected to this one by hard or stop dependencies, in either
+    /// direction, transitively.
     fn hang_together(&self, unit: UnitId) -> BTreeSet<UnitId> {
         let units = &self.snapshot.units;
         let mut all = BTreeSet::from([unit]);
@@ -68,14 +68,14 @@ impl Board<'_> {
         all
     }
 
-    /// Whether a unit would run on a server when these go there too.
+    /// Whether a unit could run on a server if the units in `with` move there too.
     fn could_go(&self, unit: UnitId, server: ServerId, with: &BTreeSet<UnitId>) -> bool {
         let comes =
             |target: TargetId| with.iter().any(|one| self.snapshot.units[*one].serves.contains(&target));
         let needs = |(target, intermediate, global): (TargetId, bool, bool)| {
             comes(target) || self.is_up(target, unit, (!global).then_some(server), intermediate)
         };
-        // One that is on its way takes the others along.
+        // A unit that is already moving determines the destination of the others.
         let goes = self
             .release_of(unit)
             .is_none_or(|(to, _)| to.as_ref().is_some_and(|to| self.snapshot.server(to) == Some(server)));

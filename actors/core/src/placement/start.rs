@@ -1,4 +1,4 @@
-//! Vacant units that are wanted: which server takes each, and what has to be started before.
+//! Places the unowned units that should be online, and starts their dependencies first.
 
 use std::time::Duration;
 
@@ -27,31 +27,31 @@ pub(super) struct Starts<'b, 'a> {
     reach: &'b Reach,
     since_start: Duration,
     pools_settled: bool,
-    /// Units that are started for others in this round.
+    /// Units whose start was requested in this round.
     woken: Vec<bool>,
     decided: Vec<Decision>,
 }
 
-/// What is to become of a vacant unit now.
+/// The decision for an unowned unit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     /// It starts there.
     Goes { server: ServerId, pulled_by: Option<UnitId> },
-    /// Others are started first.
+    /// Its dependencies are started first.
     Wakes { needed: Vec<Needed> },
-    /// Nothing may start it by itself.
+    /// It does not start automatically.
     Closed(Closed),
-    /// It is not wanted, but something has started that brings it back.
+    /// Its desired state is offline, but a dependency pulls it up.
     Pulled { by: UnitId, on: Option<ServerId> },
-    /// No server could take it.
+    /// No server is eligible.
     NoServer,
-    /// It needs something that is not up.
+    /// A hard dependency is not up.
     Needs(Named),
-    /// It starts after something that is starting.
+    /// It waits for a weak dependency that is starting.
     After(Named),
     /// A better server may be up in a moment.
     WaitsForHome,
-    /// More can run without it.
+    /// More related units can run without it.
     GivesWay,
 }
 
@@ -66,14 +66,14 @@ impl<'b, 'a> Starts<'b, 'a> {
         Self { board, reach, since_start, pools_settled, woken, decided: Vec::new() }
     }
 
-    /// Decides for every vacant unit, what others need before them.
+    /// Decides for every unowned unit, dependencies first.
     pub(super) fn decide(mut self) -> Vec<Decision> {
         self.decide_before(None);
         self.decided
     }
 
-    /// What becomes of one unit when its turn comes; `None` for one that is not vacant then, or
-    /// whose turn is after the pools have been filled.
+    /// The verdict for one unit, after those before it have been decided. `None` if it is no longer unowned
+    /// by then, or has to wait for the pools to be filled.
     pub(super) fn verdict(mut self, unit: UnitId) -> Option<Verdict> {
         self.decide_before(Some(unit));
         let config = self.board.snapshot.units[unit].config.filter(|config| self.turn(unit, config))?;
@@ -119,7 +119,7 @@ impl<'b, 'a> Starts<'b, 'a> {
         }
     }
 
-    /// Has a unit wanted online that was not, or that only an operator would start.
+    /// Requests the start of a unit that would not start automatically.
     fn wake(&mut self, unit: UnitId, on: Option<ServerId>, reason: Reason, because: Vec<Key>) {
         if std::mem::replace(&mut self.woken[unit], true) {
             return;
@@ -159,7 +159,6 @@ impl<'b, 'a> Starts<'b, 'a> {
     }
 }
 
-/// What is to become of a vacant unit now.
 pub(super) fn verdict(
     board: &Board<'_>,
     reach: &Reach,
@@ -219,7 +218,7 @@ pub(super) fn verdict(
     Verdict::Goes { server, pulled_by: pulled.iter().find(by).map(|(by, _)| *by) }
 }
 
-/// Whether more units can run when this one stays where it is: nowhere.
+/// Whether more units can run if this one stays unplaced.
 fn gives_way(board: &Board<'_>, unit: UnitId, ranked: &[(Rank, ServerId)]) -> bool {
     Together::around(board, unit).filter(|together| together.whole).is_some_and(|together| {
         let with = ranked.iter().map(|(rank, _)| together.count() - rank.stranded).max();
@@ -227,7 +226,7 @@ fn gives_way(board: &Board<'_>, unit: UnitId, ranked: &[(Rank, ServerId)]) -> bo
     })
 }
 
-/// A unit that is not wanted comes back with what it depends on, when it asks for that.
+/// The verdict for an offline unit: an `always` pullup dependency may start it.
 fn pulled(board: &Board<'_>, unit: UnitId) -> Verdict {
     let servers = board.candidates(unit, StartEvent::Start);
     let pulled = board
@@ -241,8 +240,8 @@ fn startup_wait(board: &Board<'_>) -> Duration {
     board.snapshot.state.settings.as_ref().map_or(Duration::ZERO, |settings| settings.value.startup_wait)
 }
 
-/// Whether a server that is not up yet would be better than this one: home, or, for what is
-/// balanced, any. Home also when what the unit needs is still starting there.
+/// Whether a better server may still come up: the home server or, with balanced placement, any. Also true
+/// while the unit's dependencies are starting on its home server.
 fn better_may_come(
     board: &Board<'_>,
     reach: &Reach,

@@ -1,4 +1,4 @@
-//! Suspended monitors: whose time is over.
+//! Ends timed suspensions of monitors.
 
 use super::decision::{Decision, reads};
 use crate::{
@@ -7,8 +7,8 @@ use crate::{
     time::WallTime,
 };
 
-/// The monitors that look again, because it is `now` that late. One whose time was prolonged meanwhile stays
-/// suspended (R12).
+/// Resumes every monitor whose suspension has expired by `now`. The decision is refused if the suspension was
+/// extended meanwhile (R12).
 #[must_use]
 pub fn over(state: &State, now: WallTime) -> Vec<Decision> {
     let late = state.monitors.iter().filter(|(_, entry)| {

@@ -1,4 +1,4 @@
-//! Placement as stories over a small cluster: events in, owners out.
+//! Scenario tests of placement on a small cluster.
 
 #![allow(clippy::unwrap_used)]
 

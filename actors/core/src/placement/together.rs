@@ -1,8 +1,8 @@
-//! How many units can run when one of them is put on a certain server: those that must share its
-//! server, those that it needs, and those that it would keep off a server.
+//! Counts how many related units can run if one of them is put on a given server. Units are related by hard
+//! dependencies or exclusivity.
 //!
-//! A bounded search. Few units hang together in such a way, and nearly always the first try has
-//! room for all of them; where it has not, what is found within the bound is good enough.
+//! The search is bounded. Such sets are small, and the first descent nearly always places all units.
+//! Otherwise the best result within the bound is used.
 
 use super::{
     board::Board,
@@ -11,24 +11,24 @@ use super::{
 };
 use crate::config::{Exclusive, StartKind};
 
-/// The most units that are looked at together.
+/// The most units in one search.
 const MOST: usize = 16;
-/// The steps of one search.
+/// The step limit of one search.
 const STEPS: u32 = 20_000;
 
-/// Vacant units that hang together.
+/// A set of related units that need a server.
 pub(super) struct Together<'b, 'a> {
     board: &'b Board<'a>,
-    /// What others need before them.
+    /// Dependencies first.
     units: Vec<UnitId>,
     /// Where each could run.
     servers: Vec<Vec<ServerId>>,
-    /// There are no more than these.
+    /// The set was not truncated at [`MOST`].
     pub(super) whole: bool,
 }
 
 impl<'b, 'a> Together<'b, 'a> {
-    /// The vacant units that hang together with this one; `None` when it stands alone.
+    /// This unit and the unplaced units related to it; `None` if there are none.
     pub(super) fn around(board: &'b Board<'a>, unit: UnitId) -> Option<Self> {
         let mut found = vec![unit];
         let mut next = 0;
@@ -45,12 +45,11 @@ impl<'b, 'a> Together<'b, 'a> {
         Some(Self { board, units, servers, whole })
     }
 
-    /// How many there are.
     pub(super) fn count(&self) -> usize {
         self.units.len()
     }
 
-    /// How many of them can run when this one is on that server, or nowhere.
+    /// How many of the units can run with `unit` on `server`, or unplaced for `None`.
     pub(super) fn most_with(&self, unit: UnitId, server: Option<ServerId>) -> usize {
         let most = self.units.len() - usize::from(server.is_none());
         let places = vec![None; self.units.len()];
@@ -99,7 +98,7 @@ impl Search<'_, '_, '_> {
                 self.descend(depth + 1, running + 1);
                 self.places[depth] = None;
             }
-            // The first descent is always finished: it is the simple answer.
+            // Always finish the first descent, which is the greedy solution.
             if self.left == 0 && self.best > 0 {
                 return;
             }
@@ -130,7 +129,7 @@ impl Search<'_, '_, '_> {
 }
 
 impl Board<'_> {
-    /// Adds the vacant units that hang together with one.
+    /// Adds the unplaced units that are directly related to `unit`.
     fn neighbours(&self, unit: UnitId, found: &mut Vec<UnitId>) {
         let of = &self.snapshot.units[unit];
         let mut add = |other: UnitId| {
@@ -155,7 +154,7 @@ impl Board<'_> {
         }
     }
 
-    /// Whether a unit seeks a server and nothing but servers and dependencies can keep it from one.
+    /// Whether a unit needs a server, and only eligibility or dependencies can keep it from starting.
     fn may_start(&self, unit: UnitId) -> bool {
         let of = &self.snapshot.units[unit];
         let Some(config) = of.config.filter(|_| self.seeks(unit)) else { return false };
@@ -168,12 +167,12 @@ impl Board<'_> {
             }
     }
 
-    /// The servers that could take a unit, dependencies left out.
+    /// A unit's eligible servers, ignoring dependencies.
     fn takers(&self, unit: UnitId) -> Vec<ServerId> {
         self.candidates(unit, self.event(unit)).into_iter().map(|(server, _)| server).collect()
     }
 
-    /// What others of these need before them.
+    /// Sorts units, dependencies first.
     fn in_order(&self, units: &[UnitId]) -> Vec<UnitId> {
         let mut ordered: Vec<UnitId> = Vec::new();
         let mut left = units.to_vec();
@@ -184,7 +183,7 @@ impl Board<'_> {
                         .all(|other| other == unit || !self.snapshot.units[*other].serves.contains(&target))
                 })
             };
-            let next = left.iter().position(|unit| free(unit, &left)).unwrap_or(0); // in a circle
+            let next = left.iter().position(|unit| free(unit, &left)).unwrap_or(0); // a cycle
             ordered.push(left.remove(next));
         }
         ordered
@@ -210,7 +209,7 @@ impl Board<'_> {
             })
     }
 
-    /// Whether a member of a target is on a server (or on any), or, other than these, may come there.
+    /// Whether a member of a target is on a server (or on any), or a member outside `not` may start there.
     fn has_or_gets(
         &self,
         target: TargetId,

@@ -1,15 +1,15 @@
-//! The recovery-escalation decision: retry here, hand the group on, or give up.
+//! The escalation policy: retry locally, fail over, or take the final action.
 //!
 //! ```text
 //! failure --retries left--> retry here
-//!         --none left-----> (the owner reports it; the leader asks `escalate`)
-//!                              --failovers left, and somebody can take it--> fail over
-//!                              --failovers left, nobody can--> wait
+//!         --none left-----> (the owner reports it; the leader calls `escalate`)
+//!                              --failovers left, a server is eligible--> fail over
+//!                              --failovers left, none is eligible--> wait
 //!                              --none left--> final action
 //! ```
 //!
-//! For retries 5, failovers 1 on two servers this makes: 1 + 5 tries on A, fail over, 1 + 5 on B,
-//! fail back, 1 on A, final action.
+//! With 5 retries and 1 failover on two servers: 1 + 5 attempts on A, fail over, 1 + 5 on B, fail back, 1 on
+//! A, final action.
 
 use serde::{Deserialize, Serialize};
 
@@ -18,12 +18,12 @@ use crate::{
     registry::state::FailureCount,
 };
 
-/// What the owner does by itself.
+/// The owner's response to a failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LocalStep {
-    /// Try again here; count it.
+    /// Retry here, and count it.
     Retry,
-    /// Nothing is left to try here.
+    /// Report the failure to the leader.
     GiveUp,
 }
 
@@ -33,19 +33,19 @@ pub fn local_step(retries: u32, used: u32) -> LocalStep {
     if used < retries { LocalStep::Retry } else { LocalStep::GiveUp }
 }
 
-/// What the leader does about a failure that local retries did not mend.
+/// The leader's response to a failure that local retries did not fix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Escalation {
-    /// Hand the group to another server; counts one failover.
+    /// Counts as one failover.
     FailOver,
     /// A failover is due, but no server can take the group now.
     Wait,
-    /// Nothing is left.
+    /// No failovers are left, or failover is manual.
     Final(FinalAction),
 }
 
-/// Climbs one rung.
+/// The next escalation step.
 #[must_use]
 pub fn escalate(
     policy: StartFailurePolicy,

@@ -1,23 +1,23 @@
-//! What to do about a failure. Thresholds are data; counters are in the registry.
+//! Recovery from failures. Thresholds come from the configuration, and counters are in the registry.
 //!
-//! One ladder for everything that can fail:
+//! One escalation policy covers every failure:
 //!
-//! | what failed | tried again here | handed on | when both are used up |
+//! | failure | local retries | failovers | when both are used up |
 //! |---|---|---|---|
-//! | a start, or a resource ended | `on_start_failure.retries` | `.failovers` | `.last` |
-//! | too often within FAILURE_INTERVAL | no | no | nothing: it stays `Online Failure` |
-//! | a start that no server could do as it is configured | no | no | the same |
+//! | a start, or a running resource | `on_start_failure.retries` | `.failovers` | `.last` |
+//! | too many within FAILURE_INTERVAL | no | no | nothing: it stays `Online Failure` |
+//! | a start that is misconfigured for every server | no | no | the same |
 //! | a stop | `on_stop_failure.retries` | never: it may still run | `.last` |
-//! | a monitor's finding | `recovery.restarts` | `.failovers` | `.last` |
-//! | the server | no: it is gone | at once, uncounted, unless the group's failover is manual | – |
+//! | a monitor | `recovery.restarts` | `.failovers` | `.last` |
+//! | the server | no | at once, uncounted, unless the group's failover is manual | – |
 //!
-//! The owner climbs the first column ([`crate::group::lifecycle`]), the leader the others
-//! ([`ladder::escalate`], asked by placement). Retries and failovers are counted per server. They
-//! start again when the resource has been up for UPTIME_THRESHOLD, or when an operator resets them.
+//! The owner performs local retries ([`crate::group::lifecycle`]), and the leader the later steps
+//! ([`ladder::escalate`], called by placement). Retries and failovers are counted per server. They are reset
+//! when the resource has been up for UPTIME_THRESHOLD, or by an operator.
 //!
-//! Where that ends with `none`, the owner tries again after a pause ([`pause`]), and the ladder is climbed anew.
-//! Not after "too often": FAILURE_THRESHOLD is how an operator asks for an end. Nor after a mistake in the
-//! configuration: another one mends it.
+//! If the final action is `none`, the owner retries after a back-off ([`pause`]), and the escalation starts
+//! again. It does not after FAILURE_THRESHOLD, with which the operator asked for recovery to end, nor after a
+//! configuration error, which needs a new configuration.
 
 use crate::{
     config::{FinalAction, StartFailurePolicy},
@@ -33,7 +33,7 @@ use crate::{
 pub mod ladder;
 pub mod pause;
 
-/// The rules that hold for a failure: the monitor's that found it, or else the resource's own.
+/// The policy for a failure: that of the monitor that detected it, or else the resource's own.
 #[must_use]
 pub fn policy(state: &State, entry: &GroupEntry, failed: &FailedResource) -> StartFailurePolicy {
     let nothing = StartFailurePolicy { retries: 0, failovers: 0, last: FinalAction::None };
@@ -53,7 +53,7 @@ pub fn policy(state: &State, entry: &GroupEntry, failed: &FailedResource) -> Sta
                     failovers: rules.failovers,
                     last: rules.last,
                 },
-                // A monitor that is configured no more asks for nothing.
+                // The monitor was removed from the configuration.
                 None if failed.kind == FailureKind::Found => nothing,
                 None => resource.map_or(nothing, |r| r.on_start_failure),
             }
@@ -61,7 +61,7 @@ pub fn policy(state: &State, entry: &GroupEntry, failed: &FailedResource) -> Sta
     }
 }
 
-/// What has been used up of those rules on a server.
+/// The retries and failovers used for a failure on a server.
 #[must_use]
 pub fn count(entry: &GroupEntry, failed: &FailedResource, server: &ServerName) -> FailureCount {
     let failures = &entry.failures.value;
@@ -71,13 +71,13 @@ pub fn count(entry: &GroupEntry, failed: &FailedResource, server: &ServerName) -
         .map_or_else(|| failures.of(&failed.resource, server), |monitor| failures.of_monitor(monitor, server))
 }
 
-/// Whose failover is used up when the group is handed on.
+/// The counter that a failover is charged to.
 #[must_use]
 pub fn charge(failed: &FailedResource) -> Charge {
     failed.monitor.clone().map_or_else(|| Charge::Resource(failed.resource.clone()), Charge::Monitor)
 }
 
-/// Why the group is handed on, or its last rung climbed.
+/// The reason recorded for a failover or a final action.
 #[must_use]
 pub fn reason(failed: &FailedResource, server: &ServerName) -> Reason {
     let (resource, server) = (failed.resource.clone(), server.clone());

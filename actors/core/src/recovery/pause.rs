@@ -1,17 +1,17 @@
-//! How long it is waited before what has failed is tried again.
+//! The back-off between recovery attempts.
 //!
-//! | between | pause | because |
+//! | between | pause | reason |
 //! |---|---|---|
-//! | a failure and the first more try on the same server | none | most crashes are single ones |
-//! | each further try there | 1 s | what is away for a moment may be back, and the tries are not used up before that |
-//! | two recoveries by an agent where its instance is | 1 min | what fails again so soon is the matter of its retries |
-//! | all tries on all servers, and the next round | 5 s, 10 s, 20 s, … 5 min | nothing is given up that can pass, and what fails for good costs next to nothing |
+//! | a failure and the first retry | none | most crashes are isolated |
+//! | further retries on the same server | 1 s | a brief outage should not use up the retries |
+//! | two in-place recoveries by an agent | 1 min | an earlier failure is left to the normal retries |
+//! | two rounds over all servers | 5 s, 10 s, 20 s, … 5 min | a transient failure recovers, and a permanent one costs little |
 
 use std::time::Duration;
 
 use crate::time::Timestamp;
 
-/// The pause between two tries on one server, after the first.
+/// The pause before each retry after the first.
 const RETRY: Duration = Duration::from_secs(1);
 /// Between two recoveries in place.
 const IN_PLACE: Duration = Duration::from_secs(60);
@@ -20,19 +20,19 @@ const SHORTEST_ROUND: Duration = Duration::from_secs(5);
 /// The longest.
 const LONGEST_ROUND: Duration = Duration::from_secs(300);
 
-/// Before one more try on the same server, when so many were used before.
+/// The pause before a local retry, after `used` retries.
 #[must_use]
 pub fn before_retry(used: u32) -> Duration {
     if used == 0 { Duration::ZERO } else { RETRY }
 }
 
-/// Whether an agent may recover its instance where it is, when it did that last at `last`.
+/// Whether an agent may recover its instance in place, given its `last` such recovery.
 #[must_use]
 pub fn in_place(last: Option<Timestamp>, now: Timestamp) -> bool {
     last.is_none_or(|last| now.since(last) >= IN_PLACE)
 }
 
-/// Before what was given up on is tried again, when that has happened so many times in a row.
+/// The pause before a new round, after `times` exhausted rounds in a row.
 #[must_use]
 pub fn before_round(times: u32) -> Duration {
     let doubled = 1_u32.checked_shl(times.saturating_sub(1)).unwrap_or(u32::MAX);

@@ -1,4 +1,4 @@
-//! Whose rules and counters hold for which failure.
+//! Tests of which policy and counters apply to each kind of failure.
 
 use std::collections::BTreeMap;
 

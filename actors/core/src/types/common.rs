@@ -1,4 +1,4 @@
-//! The types that say how many instances there are, and programs: what every resource can have.
+//! The base types, with the attributes that all resources share, and the `exec` type.
 
 use super::{
     Facts, Rank, ResourceType, RunsAs,
@@ -7,15 +7,15 @@ use super::{
 };
 use crate::config::dependency_syntax::Side;
 
-/// RESTART_ATTEMPTS where nothing is given: a crash is mended in place, and so is a second one. Only what
-/// fails again and again within UPTIME_THRESHOLD interrupts everything else of its group by a move.
+/// The default of `restart_attempts`. Two crashes are restarted in place; only a third within
+/// `uptime_threshold` interrupts the rest of the group with a failover.
 pub const RESTART_ATTEMPTS: u32 = 2;
 
-/// The root of the tree.
+/// The root of the type tree.
 pub const ROOT: &str = "resource";
-/// The type of what runs on every server, and its descendants.
+/// The base type of resources that run on every server.
 pub const LOCAL: &str = "local_resource";
-/// The type of what is placed, and its descendants.
+/// The base type of resources that placement assigns to servers.
 pub const CLUSTER: &str = "cluster_resource";
 /// A program or a pair of scripts.
 pub const EXEC: &str = "exec";
@@ -34,7 +34,7 @@ pub(super) const fn program(name: &'static str, base: &'static str, doc: &'stati
 
 pub(super) const ON_EVERY_SERVER: ResourceType = program(LOCAL, ROOT, "one instance on every server");
 pub(super) const APPLICATION: ResourceType =
-    program("application", CLUSTER, "the same as cluster_resource, for the sake of old scripts");
+    program("application", CLUSTER, "the same as cluster_resource, for compatibility with old scripts");
 pub(super) const EXECUTED: ResourceType = program(EXEC, CLUSTER, "a program or a pair of scripts");
 
 pub(super) const RESOURCE: ResourceType = ResourceType {
@@ -45,150 +45,150 @@ pub(super) const RESOURCE: ResourceType = ResourceType {
     check: unchecked,
     attributes: &[
         attribute("name", STRING, "The name, unique in the cluster.").required(),
-        attribute("type", STRING, "The type: built in, or one that was added.").required(),
-        attribute("comment", STRING, "For people.").default(Preset::Text("")),
-        attribute("enabled", BOOLEAN, "Whether anything may start it.").default(Preset::Flag(true)),
+        attribute("type", STRING, "The type: built-in or user-defined.").required(),
+        attribute("comment", STRING, "A free-text description.").default(Preset::Text("")),
+        attribute("enabled", BOOLEAN, "Whether it may be started.").default(Preset::Flag(true)),
         attribute(
             "auto_start",
             AttributeKind::Word(&["always", "restore", "never"]),
-            "Whether it starts with the cluster: always, if it was wanted before, or never.",
+            "Whether it starts with the cluster: always, restore (if its desired state was online), or never.",
         )
         .default(Preset::Text("always")),
         attribute(
             "restart_attempts",
             INTEGER,
-            "How often it is tried again on the same server before it goes elsewhere.",
+            "Restarts on the same server before it fails over.",
         )
         .default(Preset::Number(RESTART_ATTEMPTS as i64))
         .range(0, 1000),
-        attribute("uptime_threshold", DURATION, "Online for this long, its counters start again.")
+        attribute("uptime_threshold", DURATION, "Uptime after which its failure counters are reset.")
             .default(Preset::Seconds(60))
             .range(1000, YEAR),
         attribute(
             "failure_threshold",
             INTEGER,
-            "So many failures within FAILURE_INTERVAL, and it is given up; 0 means never.",
+            "Failures within FAILURE_INTERVAL after which recovery stops; 0 means no limit.",
         )
         .default(Preset::Number(0))
         .range(0, 20),
         attribute(
             "failure_interval",
             DURATION,
-            "The time in which FAILURE_THRESHOLD counts; 0 counts nothing.",
+            "The time window for FAILURE_THRESHOLD; 0 disables the threshold.",
         )
         .default(Preset::Seconds(0))
         .range(0, YEAR),
-        attribute("load", INTEGER, "How much of a server one instance takes; balancing adds it up.")
+        attribute("load", INTEGER, "The weight of one instance in balanced placement.")
             .default(Preset::Number(1))
             .range(0, 1_000_000),
         attribute(
             "start_dependencies",
             AttributeKind::Dependencies(Side::Start),
-            "What it asks of others to start.",
+            "Its start dependencies on other resources.",
         )
         .default(Preset::Text("")),
-        attribute("stop_dependencies", AttributeKind::Dependencies(Side::Stop), "Whose stop stops it.")
+        attribute("stop_dependencies", AttributeKind::Dependencies(Side::Stop), "The resources whose stop also stops it.")
             .default(Preset::Text("")),
         attribute(
             "on_stop_failure",
             AttributeKind::Table,
-            "What follows when it does not stop: retries, then a final action.",
+            "Recovery from a failed stop: retries, then a final action.",
         ),
         attribute("start", AttributeKind::Command, "The program that starts it.").required().of_programs(),
         attribute(
             "stop",
             AttributeKind::Command,
-            "The program that stops it; without one, what runs gets SIGTERM, then SIGKILL.",
+            "The program that stops it; without one, its processes get SIGTERM, then SIGKILL.",
         )
         .of_programs(),
         attribute(
             "check",
             AttributeKind::Command,
-            "The program that looks at it: exit code 0 online, 1 ended, 2 ended as planned, 3 unknown, 4 \
+            "The health check program: exit code 0 online, 1 ended, 2 ended as planned, 3 unknown, 4 \
          intermediate, anything else failed.",
         )
         .of_programs(),
-        attribute("check_interval", DURATION, "Between one look and the next.")
+        attribute("check_interval", DURATION, "The interval between health checks.")
             .default(Preset::Seconds(60))
             .range(1000, DAY)
             .of_programs(),
         attribute(
             "script_timeout",
             DURATION,
-            "How long each of its programs may take, where no other time-out is given.",
+            "The timeout for each of its programs that has none of its own.",
         )
         .range(100, DAY)
         .of_programs(),
-        attribute("start_timeout", DURATION, "How long its start may take.")
+        attribute("start_timeout", DURATION, "The timeout for its start.")
             .default(Preset::Seconds(1800))
             .range(100, DAY)
             .of_programs(),
-        attribute("stop_timeout", DURATION, "How long its stop may take.")
+        attribute("stop_timeout", DURATION, "The timeout for its stop.")
             .default(Preset::Seconds(1800))
             .range(100, DAY)
             .of_programs(),
-        attribute("check_timeout", DURATION, "How long one look may take.")
+        attribute("check_timeout", DURATION, "The timeout for one health check.")
             .default(Preset::Seconds(60))
             .range(100, DAY)
             .of_programs(),
         attribute(
             "wait",
             BOOLEAN,
-            "true: the start program must end with 0. false: it goes on running and is watched.",
+            "true: the start program must exit with 0. false: it keeps running and is supervised.",
         )
         .default(Preset::Flag(true))
         .of_programs(),
-        attribute("watch", BOOLEAN, "With wait = false: notice by itself when the program ends.")
+        attribute("watch", BOOLEAN, "With wait = false: treat the program's exit as a failure.")
             .default(Preset::Flag(true))
             .of_programs(),
-        attribute("user", STRING, "Its programs run as this user; as Tasuki's own otherwise.").of_programs(),
+        attribute("user", STRING, "The user that runs its programs; by default Tasuki's own.").of_programs(),
         attribute("directory", STRING, "The working directory of its programs.").of_programs(),
-        attribute("environment", AttributeKind::Table, "More environment for its programs.").of_programs(),
+        attribute("environment", AttributeKind::Table, "Additional environment variables for its programs.").of_programs(),
     ],
 };
 
 pub(super) const PLACED: ResourceType = ResourceType {
     name: CLUSTER,
     base: Some(ROOT),
-    doc: "as many instances as CARDINALITY says, on servers that are chosen",
+    doc: "CARDINALITY instances, on servers that the cluster chooses",
     facts: PROGRAM,
     check: unchecked,
     attributes: &[
         attribute(
             "cardinality",
             AttributeKind::NumberOr("uniform"),
-            "How many instances there are; uniform: one on every server that is allowed.",
+            "The number of instances; uniform: one on every eligible server.",
         )
         .default(Preset::Number(1))
         .range(1, 1000),
         attribute(
             "placement",
             AttributeKind::Word(&["balanced", "favored", "restricted"]),
-            "On the server with the least LOAD, on HOSTING_MEMBERS first, or on these only.",
+            "balanced: the server with the least LOAD; favored: HOSTING_MEMBERS first; restricted: those only.",
         )
         .default(Preset::Text("balanced")),
         attribute(
             "hosting_members",
             AttributeKind::Names("servers"),
-            "The servers of which PLACEMENT speaks, best first.",
+            "The servers for PLACEMENT, in order of preference.",
         )
         .default(Preset::Text("")),
         attribute(
             "server_pools",
             AttributeKind::Names("server pools"),
-            "Only servers in these pools; none means any.",
+            "Restricts it to servers in these pools; empty means any server.",
         )
         .default(Preset::Text("")),
         attribute(
             "failover",
             AttributeKind::Word(&["auto", "manual"]),
-            "Whether it goes elsewhere by itself after a failure.",
+            "Whether it fails over automatically.",
         )
         .default(Preset::Text("auto")),
         attribute(
             "failback",
             AttributeKind::Word(&["auto", "manual"]),
-            "Whether it goes back to a better server by itself.",
+            "Whether it returns to a preferred server automatically.",
         )
         .default(Preset::Text("manual")),
     ],

@@ -1,6 +1,6 @@
-//! A block device that all servers of its group reach, mounted where the group runs. Two servers that
-//! mounted it at once would destroy it, so it is taken from another server only when that one can write to
-//! it no more: a device has confirmed it (R37).
+//! The `disk` type: a shared block device, mounted on its group's owner. Mounting it on two servers at once
+//! would destroy it, so a takeover waits until a fencing device confirms that the old owner cannot write
+//! (R37).
 
 use std::path::Path;
 
@@ -16,7 +16,7 @@ use crate::{
 pub(super) const TYPE: ResourceType = ResourceType {
     name: "disk",
     base: Some(CLUSTER),
-    doc: "a device that its servers share, mounted where its group runs",
+    doc: "a shared disk, mounted where its group runs",
     facts: Facts {
         rank: Rank::Storage,
         runs_as: RunsAs::Root,
@@ -33,27 +33,26 @@ pub(super) const TYPE: ResourceType = ResourceType {
         )
         .required()
         .per_server(),
-        attribute("mount", AttributeKind::Path, "Where it is mounted.").required(),
+        attribute("mount", AttributeKind::Path, "The mount point.").required(),
         attribute(
             "filesystem",
             AttributeKind::Word(&["ext4", "ext3", "ext2", "xfs", "btrfs"]),
-            "The file system that is on it. None is ever made.",
+            "Its file system type. Tasuki never creates the file system.",
         )
         .default(Preset::Text("ext4")),
-        attribute("mount_options", AttributeKind::Names("mount options"), "Options of its mount."),
+        attribute("mount_options", AttributeKind::Names("mount options"), "The mount options."),
         attribute("fsck", BOOLEAN, "Whether the file system is checked before it is mounted.")
             .default(Preset::Flag(true)),
         attribute(
             "mount_users",
             AttributeKind::Word(&["end", "wait"]),
-            "Who is still in the mount when it is taken off: end, is told to end, then killed; wait, \
-             keeps it there.",
+            "Processes that still use the mount at a stop: end terminates, then kills them; wait waits for them.",
         )
         .default(Preset::Text("end")),
-        attribute("start_timeout", DURATION, "How long check and mount may take together.")
+        attribute("start_timeout", DURATION, "The timeout for fsck and mount together.")
             .default(Preset::Seconds(300))
             .range(100, DAY),
-        attribute("stop_timeout", DURATION, "How long unmounting may take.")
+        attribute("stop_timeout", DURATION, "The timeout for unmounting.")
             .default(Preset::Seconds(60))
             .range(100, DAY),
     ],
@@ -67,18 +66,19 @@ fn check(given: &Given<'_>) -> Vec<Fault> {
         .collect()
 }
 
-/// What stands still, or reads on, after a lease's end would keep the disk mounted.
+/// Processes that are frozen or keep reading after lease expiry would keep the disk mounted.
 fn held(given: &Given<'_>) -> Option<Fault> {
     (given.group.on_quorum_loss != QuorumLoss::Stop).then(|| Fault {
         attribute: "mount",
         message: format!("disk {} would stay mounted when its server has lost its lease", given.name),
-        found: "`on_quorum_loss` of its group, which leaves programs in it".to_owned(),
+        found: "`on_quorum_loss` of its group, which leaves programs using it".to_owned(),
         expected: "on_quorum_loss = \"stop\", which is the default".to_owned(),
-        remedy: "take `on_quorum_loss` out of the group, or the disk".to_owned(),
+        remedy: "remove `on_quorum_loss` or the disk from the group".to_owned(),
     })
 }
 
-/// A server that could still write to the disk, which is what `device` says, when another one mounts it.
+/// Requires fencing for every server of the group, so that none can still write to the disk when another
+/// mounts it. `device` extracts the disk's path.
 pub(super) fn unprotected(
     given: &Given<'_>,
     attribute: &'static str,
@@ -97,7 +97,7 @@ pub(super) fn unprotected(
             "disk {name} could be mounted on two servers at once, which destroys its file system"
         ),
         found: format!(
-            "nothing that ends the writing of {} before another server has the disk",
+            "no fencing that stops {} from writing before another server takes the disk",
             open.join(", ")
         ),
         expected:
@@ -108,15 +108,15 @@ pub(super) fn unprotected(
     })
 }
 
-/// A device or folder that something else has, on a server that could have both.
+/// Refuses a device or mount point that something else uses on the same server.
 fn taken(given: &Given<'_>) -> Option<Fault> {
     let settings = &given.config.settings;
     let fault = |attribute, found: String| Fault {
         attribute,
         message: format!("`{attribute}` of disk {} is in use by something else", given.name),
         found,
-        expected: "a device and a folder of its own".to_owned(),
-        remedy: "choose another one for one of the two".to_owned(),
+        expected: "a device and a mount point of its own".to_owned(),
+        remedy: "change it for one of the two".to_owned(),
     };
     let beats = settings.heartbeats.iter().filter_map(|path| match path {
         HeartbeatPath::Disk { device } => Some(device),
@@ -134,21 +134,21 @@ fn taken(given: &Given<'_>) -> Option<Fault> {
             ));
         }
         let groups = given.config.groups.values().filter(|group| group.servers.contains(server));
-        // Of two, the later one is told.
+        // Report a clash once, on the resource with the later name.
         let others = groups.flat_map(|group| &group.resources).filter(|(name, _)| *name < given.name);
         for (name, other) in others {
             let kind = other.kind.on(server);
             let devices = kind.shared_devices().any(|one| Some(Path::new(one.as_str())) == device);
             if devices || (mount.is_some() && kind.mount() == mount) {
                 let attribute = if devices { "device" } else { "mount" };
-                return Some(fault(attribute, format!("`{}`, which {name} has too", own.text(attribute))));
+                return Some(fault(attribute, format!("`{}`, which {name} also uses", own.text(attribute))));
             }
         }
     }
     None
 }
 
-/// Whichever level of its fencing devices succeeds, the server cannot write to the disk after it.
+/// Whether every fencing level of the server cuts off its writes to the disk.
 fn is_protected(given: &Given<'_>, server: &ServerName, device: Option<&Path>) -> bool {
     let Some(config) = given.config.servers.get(server) else { return true }; // reported as unknown
     let ends = |fence: &FenceName| match given.config.settings.fences.get(fence).map(|fence| &fence.kind) {
@@ -251,7 +251,9 @@ mod tests {
     #[test]
     fn r37_a_disk_needs_an_end_of_writing_for_every_server_and_whichever_level_succeeds() {
         let open = |who: &str| {
-            vec![format!("device: nothing that ends the writing of {who} before another server has the disk")]
+            vec![format!(
+                "device: no fencing that stops {who} from writing before another server takes the disk"
+            )]
         };
         assert_eq!(found(&config(&[], &[])), open("kiki, lala"));
         assert_eq!(found(&config(&[&["off"]], &[])), Vec::<String>::new());
@@ -268,7 +270,7 @@ mod tests {
         assert_eq!(found(&alone), Vec::<String>::new(), "nobody takes over");
         let mut frozen = config(&[&["off"]], &[]);
         frozen.groups.values_mut().for_each(|group| group.on_quorum_loss = QuorumLoss::Freeze);
-        assert_eq!(found(&frozen), ["mount: `on_quorum_loss` of its group, which leaves programs in it"]);
+        assert_eq!(found(&frozen), ["mount: `on_quorum_loss` of its group, which leaves programs using it"]);
     }
 
     #[test]
@@ -277,11 +279,11 @@ mod tests {
         let mut other = GroupConfig { servers: vec!["lala".into()], ..GroupConfig::default() };
         other.resources.insert("more".into(), disk("/dev/sdx", "/mnt"));
         config.groups.insert("web".into(), other.clone());
-        assert_eq!(found(&config), ["device: `/dev/sdc`, which data has too"]);
+        assert_eq!(found(&config), ["device: `/dev/sdc`, which data also uses"]);
         other.servers = vec!["kiki".into()];
         other.resources.insert("more".into(), disk("/dev/sdx", "/srv"));
         config.groups.insert("web".into(), other);
-        assert_eq!(found(&config), ["mount: `/srv`, which data has too"]);
+        assert_eq!(found(&config), ["mount: `/srv`, which data also uses"]);
         config.groups.remove(&"web".into());
         config.settings.heartbeats.push(HeartbeatPath::Disk { device: "/dev/sdb".into() });
         assert_eq!(found(&config), ["device: `/dev/sdb`, on which servers vote or send heartbeats"]);

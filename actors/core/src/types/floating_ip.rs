@@ -1,4 +1,4 @@
-//! An address that moves with its group.
+//! The `floating_ip` type: an IP address that moves with its group.
 
 use super::{
     CLUSTER, Facts, Rank, ResourceType, RunsAs,
@@ -6,13 +6,12 @@ use super::{
     unchecked,
 };
 
-/// An address.
 pub const FLOATING_IP: &str = "floating_ip";
 
 pub(super) const TYPE: ResourceType = ResourceType {
     name: FLOATING_IP,
     base: Some(CLUSTER),
-    doc: "an address that moves",
+    doc: "a floating IP address",
     facts: Facts {
         rank: Rank::Address,
         runs_as: RunsAs::Root,
@@ -23,8 +22,8 @@ pub(super) const TYPE: ResourceType = ResourceType {
     check: unchecked,
     attributes: &[
         attribute("address", AttributeKind::Address, "The address.").required(),
-        attribute("prefix", INTEGER, "Its prefix length; that of its network otherwise.").range(0, 128),
-        attribute("device", STRING, "Its interface; the one that carries the subnet otherwise."),
-        attribute("per_server", AttributeKind::Table, "Another address on single servers."),
+        attribute("prefix", INTEGER, "Its prefix length; by default that of its network.").range(0, 128),
+        attribute("device", STRING, "Its interface; by default the one that carries the subnet."),
+        attribute("per_server", AttributeKind::Table, "A different address for individual servers."),
     ],
 };

@@ -1,4 +1,4 @@
-//! What deciding asks of a resource, whatever it is: the one place that tells the kinds apart.
+//! The properties of a resource that cluster logic needs, for every kind of resource.
 
 use std::{path::Path, time::Duration};
 
@@ -14,7 +14,7 @@ use crate::{
     registry::Level,
 };
 
-/// Of a type that only a later version knows: nothing depends on it, and nothing starts it here.
+/// For a type that only a later version knows. This version cannot start it.
 const UNKNOWN: Facts = Facts {
     rank: Rank::Program,
     runs_as: RunsAs::Root,
@@ -35,19 +35,18 @@ impl ResourceKind {
         }
     }
 
-    /// Its type, where this program knows it.
+    /// Its built-in type, if this version knows it.
     #[must_use]
     pub fn resource_type(&self) -> Option<&'static ResourceType> {
         find(self.type_name())
     }
 
-    /// What its type is like.
     #[must_use]
     pub fn facts(&self) -> Facts {
         facts_of(self.type_name()).unwrap_or(UNKNOWN)
     }
 
-    /// Its values, where it is of this type and a table.
+    /// Its values, if it is a table-driven resource of this type.
     #[must_use]
     pub fn typed(&self, name: &str) -> Option<&TypedConfig> {
         match self {
@@ -56,7 +55,7 @@ impl ResourceKind {
         }
     }
 
-    /// What only some addresses have; nothing of what is none.
+    /// The extra settings of an address; `None` for other kinds.
     #[must_use]
     pub fn extras(&self) -> Option<&AddressExtras> {
         match self {
@@ -65,19 +64,18 @@ impl ResourceKind {
         }
     }
 
-    /// What it asks of others without being told to, in each of the two lists.
+    /// Its implicit start and stop dependencies.
     #[must_use]
     pub fn brings(&self) -> Option<(Vec<StartDependency>, Vec<StopDependency>)> {
         self.extras().map(AddressExtras::brings)
     }
 
-    /// Whether others run on it.
     #[must_use]
     pub fn is_storage(&self) -> bool {
         self.facts().rank == Rank::Storage
     }
 
-    /// The user that its programs run as, where it has programs; `None` in it is Tasuki's own.
+    /// `None` if it runs no programs; otherwise their user, with `None` for Tasuki's own.
     #[must_use]
     pub fn program_user(&self) -> Option<Option<&str>> {
         match self {
@@ -89,13 +87,13 @@ impl ResourceKind {
         }
     }
 
-    /// Whether it is a program that only reads, and may run on without a lease.
+    /// Whether it is a read-only program, which may keep running without a lease.
     #[must_use]
     pub fn only_reads(&self) -> bool {
         matches!(self, Self::Exec(exec) if exec.read_only)
     }
 
-    /// How long its start may take, and its stop.
+    /// Its start and stop timeouts.
     #[must_use]
     pub fn limits(&self) -> (Duration, Duration) {
         match self {
@@ -106,7 +104,7 @@ impl ResourceKind {
         }
     }
 
-    /// The folder that it mounts something on: what a type calls `mount`.
+    /// Its mount point.
     #[must_use]
     pub fn mount(&self) -> Option<&Path> {
         match self {
@@ -116,8 +114,8 @@ impl ResourceKind {
         }
     }
 
-    /// The devices that it has for itself though other servers reach them, by all names that they have: what
-    /// a type calls `device`. No mirrored volume is called so, as each begins with `/`.
+    /// Every path, on any server, of the shared device that it uses exclusively. Each begins with `/`, so
+    /// none clashes with the name of a mirrored volume.
     pub fn shared_devices(&self) -> impl Iterator<Item = VolumeName> {
         let Self::Typed(typed) = self else { return Vec::new().into_iter() };
         let all = std::iter::once(&typed.values).chain(typed.per_server.values());
@@ -128,7 +126,7 @@ impl ResourceKind {
         devices.collect::<Vec<_>>().into_iter()
     }
 
-    /// As it is on a server.
+    /// The configuration with a server's overrides applied.
     #[must_use]
     pub fn on(&self, server: &ServerName) -> Self {
         match self {
@@ -141,7 +139,7 @@ impl ResourceKind {
         }
     }
 
-    /// Takes out what it says of one server.
+    /// Removes a server's overrides.
     pub fn forget(&mut self, server: &ServerName) {
         match self {
             Self::Exec(_) => {}
@@ -154,7 +152,7 @@ impl ResourceKind {
         }
     }
 
-    /// Takes the secrets out of what its agent or its program is told.
+    /// Masks the secrets in its parameters, environment and commands.
     pub fn hide_secrets(&mut self) {
         if let Self::Exec(exec) = self {
             for (_, value) in exec.environment.iter_mut().filter(|(name, _)| is_secret(name)) {
@@ -174,7 +172,7 @@ impl ResourceKind {
         }
     }
 
-    /// The level that a registry needs to keep it.
+    /// The feature level that the registry needs to store it.
     #[must_use]
     pub fn level(&self) -> Level {
         match self {

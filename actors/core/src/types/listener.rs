@@ -1,5 +1,5 @@
-//! Programs that wait for connections: they are told at their start where to, and nobody edits a file when an
-//! address or a port changes.
+//! The `listener` and `scan_listener` types: programs that accept connections. They get their end points at
+//! start, so no file needs editing when an address or port changes.
 
 use std::path::Path;
 
@@ -13,38 +13,38 @@ use crate::{
     ids::ResourceName,
 };
 
-/// One on every server.
+/// A listener on every server.
 pub const LISTENER: &str = "listener";
-/// One beside an address of the cluster as a whole.
+/// A listener for a cluster-wide address.
 pub const SCAN_LISTENER: &str = "scan_listener";
-/// The attribute that names the template of the file that it reads.
+/// The attribute with the path of the template.
 pub const END_POINTS_TEMPLATE: &str = "end_points_template";
-/// The attribute that names that file.
+/// The attribute with the path of the generated file.
 pub const END_POINTS_FILE: &str = "end_points_file";
-/// The attribute with the command that has it read the file while it runs.
+/// The attribute with the command that reloads the file.
 pub const END_POINTS_RELOAD: &str = "end_points_reload";
 
 const ATTRIBUTES: &[BuiltIn] = &[
-    attribute("port", INTEGER, "The port at which it listens.").required().range(1, 65535),
+    attribute("port", INTEGER, "The port on which it listens.").required().range(1, 65535),
     attribute("socket", STRING, "The path of its local socket, which works without any network."),
     attribute(
         END_POINTS_TEMPLATE,
         STRING,
-        "The path of a template, on each server, from which `end_points_file` is made before it starts.",
+        "The path of a template, on each server, from which `end_points_file` is generated before it starts.",
     ),
     attribute(
         END_POINTS_FILE,
         STRING,
-        "The path of the file that it reads. It is written anew when its end points change.",
+        "The path of the file that it reads. It is regenerated when its end points change.",
     ),
     attribute(
         END_POINTS_RELOAD,
         STRING,
-        "A line for a shell that has it read that file while it runs; without one it is started anew.",
+        "A shell command that makes it reload that file; without one it is restarted.",
     ),
 ];
 
-/// What is wrong with the file that a resource's program is to read.
+/// Validates a resource's `end_points_*` attributes.
 #[must_use]
 pub fn end_points_faults(name: &ResourceName, resource: &ResourceConfig) -> Vec<Fault> {
     let given = |attribute: &str| resource.attributes.get(&attribute.to_uppercase()).map(String::as_str);
@@ -64,25 +64,19 @@ pub fn end_points_faults(name: &ResourceName, resource: &ResourceConfig) -> Vec<
         if given(one).is_some() && given(other).is_none() {
             let (message, found) = (format!("`{one}` of {name} needs `{other}`"), format!("`{one}` alone"));
             let expected = format!("`{END_POINTS_TEMPLATE}` and `{END_POINTS_FILE}`");
-            faults.push(fault(
-                one,
-                message,
-                &found,
-                &expected,
-                &format!("add `{other}`, or take `{one}` out"),
-            ));
+            faults.push(fault(one, message, &found, &expected, &format!("add `{other}`, or remove `{one}`")));
         }
     }
     let relative = |path: &str| !Path::new(path).is_absolute() || path.ends_with('/') || path.contains('\0');
     for one in [END_POINTS_TEMPLATE, END_POINTS_FILE] {
         if let Some(path) = given(one).filter(|path| relative(path)) {
-            let message = format!("`{one}` of {name} is no path of a file");
-            let remedy = "write the whole path";
+            let message = format!("`{one}` of {name} is not the absolute path of a file");
+            let remedy = "use an absolute path";
             faults.push(fault(one, message, &format!("{path:?}"), "a path that begins with `/`", remedy));
         }
     }
     if let Some(path) = given(END_POINTS_FILE).filter(|path| given(END_POINTS_TEMPLATE) == Some(path)) {
-        let message = format!("{name} would write over its own template");
+        let message = format!("{name} would overwrite its own template");
         let remedy = "give the template a name of its own";
         faults.push(fault(END_POINTS_FILE, message, &format!("{path:?} in both"), "two files", remedy));
     }
@@ -99,13 +93,13 @@ pub(super) const OF_THE_CLUSTER: ResourceType =
     of(program(SCAN_LISTENER, CLUSTER, "a program that listens at the address of its group"));
 
 impl ResourceType {
-    /// Whether its programs find its attributes as those of a type of the operator's own.
+    /// Whether its attributes are passed to programs like those of a user-defined type.
     #[must_use]
     pub fn tells_programs(&self) -> bool {
         [LISTENER, SCAN_LISTENER].contains(&self.name)
     }
 
-    /// What its resources ask of others without being told to, in each of the two lists.
+    /// The implicit start and stop dependencies of its resources.
     #[must_use]
     pub fn brings(&self) -> (Vec<StartDependency>, Vec<StopDependency>) {
         if self.name != LISTENER {

@@ -1,4 +1,4 @@
-//! A device whose data every server of its group has.
+//! The `mirror_disk` type: a block device replicated to every server of its group.
 
 use super::{
     CLUSTER, Facts, Rank, ResourceType, RunsAs,
@@ -6,13 +6,12 @@ use super::{
     unchecked,
 };
 
-/// A device whose data every server of its group has.
 pub const MIRROR_DISK: &str = "mirror_disk";
 
 pub(super) const TYPE: ResourceType = ResourceType {
     name: MIRROR_DISK,
     base: Some(CLUSTER),
-    doc: "a device whose data every server of its group has",
+    doc: "a block device replicated to every server of its group",
     facts: Facts {
         rank: Rank::Storage,
         runs_as: RunsAs::Root,
@@ -32,18 +31,16 @@ pub(super) const TYPE: ResourceType = ResourceType {
         attribute(
             "size",
             STRING,
-            "The size of a data area that is a file, such as `4 GiB`; the file is made when it is \
-             missing.",
+            "The size of a data area that is a file, such as `4 GiB`; the file is created if it is missing.",
         ),
-        attribute("mount", STRING, "Where it is mounted; programs use the device otherwise."),
+        attribute("mount", STRING, "The mount point; without one, programs use the raw device."),
         attribute("filesystem", STRING, "The file system.").default(Preset::Text("ext4")),
-        attribute("mount_options", AttributeKind::Names("mount options"), "Options of its mount.")
+        attribute("mount_options", AttributeKind::Names("mount options"), "The mount options.")
             .default(Preset::Text("")),
         attribute(
             "mount_users",
             AttributeKind::Word(&["end", "wait"]),
-            "Who is still in the mount when it is taken off: end, is told to end, then killed; wait, \
-             keeps it there.",
+            "Processes that still use the mount at a stop: end terminates, then kills them; wait waits for them.",
         )
         .default(Preset::Text("end")),
         attribute("fsck", BOOLEAN, "Whether the file system is checked before it is mounted.")
@@ -51,71 +48,67 @@ pub(super) const TYPE: ResourceType = ResourceType {
         attribute(
             "network",
             STRING,
-            "The network for mirror data; the first with that use, or the first interconnect, \
-             otherwise.",
+            "The network for replication; by default the first mirror network, or else the first interconnect.",
         ),
-        attribute("port", INTEGER, "The TCP port of mirror data, the same for all disks.")
+        attribute("port", INTEGER, "The TCP port for replication, the same for all disks.")
             .default(Preset::Number(29051))
             .range(1, 65_535),
         attribute(
             "initial_mkfs",
             AttributeKind::Word(&["true", "false", "force"]),
-            "Whether a file system is made at the very first start: not over one that is there, \
-             unless forced. false: what is there is kept and copied.",
+            "Whether the first start creates a file system; only force overwrites one. false keeps and replicates the data.",
         )
         .default(Preset::Text("true")),
         attribute(
             "known_equal",
             BOOLEAN,
-            "All copies are equal already: nothing is copied at first, and no file system made.",
+            "The replicas are already identical: skip the initial sync, and create no file system.",
         )
         .default(Preset::Flag(false)),
-        attribute("automatic", BOOLEAN, "Whether a copy that comes back is brought up to date by itself.")
+        attribute("automatic", BOOLEAN, "Whether a replica that returns is resynced automatically.")
             .default(Preset::Flag(true)),
         attribute(
             "on_disk_failure",
             AttributeKind::Word(&["diskless", "fail"]),
-            "When its own disk fails: diskless, it goes on through the peer's; fail, its I/O fails \
-             and the group moves.",
+            "When the local disk fails: diskless continues on the peer's disk; fail returns I/O errors and fails over.",
         )
         .default(Preset::Text("diskless")),
         attribute(
             "peer_timeout",
             DURATION,
-            "A peer that does not answer a write for so long is put out; 0: it is waited for while \
-             its stream stands.",
+            "A peer that does not acknowledge a write in this time is dropped; 0 waits as long as it is connected.",
         )
         .default(Preset::Seconds(10))
         .range(0, DAY),
         attribute(
             "resync",
             AttributeKind::Table,
-            "How fast a copy is brought up to date: at least `floor`, at most `ceiling` a second.",
+            "The resync rate: at least `floor`, at most `ceiling` per second.",
         ),
         attribute(
             "compression",
             AttributeKind::Word(&["none", "lz4", "zstd"]),
-            "How mirror data is made smaller on its way.",
+            "The compression of replication traffic.",
         )
         .default(Preset::Text("none")),
         attribute(
             "backend",
             AttributeKind::Word(&["auto", "ublk", "nbd", "loop"]),
-            "How the device comes about; auto: the best that the kernel has.",
+            "The kernel interface that provides the device; auto: the best available.",
         )
         .default(Preset::Text("auto")),
         attribute(
             "export_port",
             INTEGER,
-            "Also exported over NBD with TLS, at this TCP port of the mirror network.",
+            "Also exports the volume over NBD with TLS, on this TCP port of the mirror network.",
         )
         .range(1, 65_535),
-        attribute("device", STRING, "Another name of its device, besides /dev/tasuki/NAME."),
-        attribute("per_server", AttributeKind::Table, "Other areas on single servers."),
-        attribute("start_timeout", DURATION, "How long opening, check and mount may take together.")
+        attribute("device", STRING, "An additional name for its device, besides /dev/tasuki/NAME."),
+        attribute("per_server", AttributeKind::Table, "Different data and management areas for individual servers."),
+        attribute("start_timeout", DURATION, "The timeout for opening, fsck and mount together.")
             .default(Preset::Seconds(300))
             .range(100, DAY),
-        attribute("stop_timeout", DURATION, "How long unmounting and closing may take.")
+        attribute("stop_timeout", DURATION, "The timeout for unmounting and closing.")
             .default(Preset::Seconds(60))
             .range(100, DAY),
     ],

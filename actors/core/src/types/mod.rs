@@ -1,30 +1,30 @@
-//! The resource types that are there from the start: each a table, from which files are read, checked and
-//! written, and which `tasuki type show`, completion and the manual tell.
+//! The built-in resource types. Each is a table of attributes, which drives the parsing, validation and
+//! writing of configuration files, as well as `tasuki type show`, shell completion and the manual.
 //!
 //! ```text
 //! resource
 //! ├ local_resource      one instance on every server
-//! │ ├ listener          a program that is told where to listen
+//! │ ├ listener          a program that is given its end points
 //! │ └ network           a subnet
-//! └ cluster_resource    so many instances, placed
-//!   ├ application       as cluster_resource, for the sake of old scripts
+//! └ cluster_resource    a number of instances, on servers that placement chooses
+//!   ├ application       cluster_resource, for compatibility with old scripts
 //!   ├ exec              a program or a pair of scripts
-//!   ├ scan_listener     a program that listens for the cluster as a whole
-//!   ├ floating_ip       an address
-//!   │ ├ vip             that of one server
-//!   │ └ scan_vip        one of the cluster as a whole
-//!   ├ route             for what leaves from an address
-//!   ├ mirror_disk       a device whose data every server of its group has
-//!   ├ disk              a device that its servers share
-//!   ├ systemd           a service that systemd runs
-//!   ├ script            an action script
-//!   ├ ocf               an agent of the Open Cluster Framework
-//!   └ promoted          the promoted one of such an agent's instances
+//!   ├ scan_listener     a listener for a cluster-wide address
+//!   ├ floating_ip       a floating IP address
+//!   │ ├ vip             the address of one server
+//!   │ └ scan_vip        a cluster-wide address
+//!   ├ route             a route with a floating source address
+//!   ├ mirror_disk       a replicated block device
+//!   ├ disk              a shared disk
+//!   ├ systemd           a systemd service
+//!   ├ script            an Oracle Clusterware action script
+//!   ├ ocf               an OCF resource agent
+//!   └ promoted          the promoted role of a promotable OCF agent
 //! ```
 //!
-//! A new type is a file here with its table and its check, a line in [`TYPES`], and an agent in `node`
-//! (`edge/system/agents`). Resources of it are kept as [`ResourceKind::Typed`](crate::config::ResourceKind):
-//! nothing else has to know it.
+//! A new type needs a file here with its table and validation, a line in [`TYPES`], and an agent in `node`
+//! (`edge/system/agents`). Its resources are stored as [`ResourceKind::Typed`](crate::config::ResourceKind),
+//! so no other code has to know it.
 
 mod attribute;
 mod common;
@@ -66,7 +66,7 @@ use crate::{
     ids::ResourceName,
 };
 
-/// Every built-in type; a base before what inherits from it.
+/// Every built-in type, each after its base.
 pub const TYPES: [&ResourceType; 18] = [
     &common::RESOURCE,
     &common::ON_EVERY_SERVER,
@@ -88,92 +88,77 @@ pub const TYPES: [&ResourceType; 18] = [
     &listener::OF_THE_CLUSTER,
 ];
 
-/// All that the cluster knows of a type.
+/// The definition of a built-in type.
 #[derive(Clone, Copy, Debug)]
 pub struct ResourceType {
-    /// Its name.
     pub name: &'static str,
     /// The type that it inherits from.
     pub base: Option<&'static str>,
-    /// What it is.
+    /// A one-line description for users.
     pub doc: &'static str,
-    /// What deciding must know.
     pub facts: Facts,
     /// The attributes that it adds to those of its base.
     pub attributes: &'static [BuiltIn],
-    /// What is wrong with a resource, where its values are right one by one.
+    /// Validates a resource as a whole, after each value has been validated by itself.
     pub check: fn(&Given<'_>) -> Vec<Fault>,
 }
 
-/// What deciding must know of a type.
+/// The properties of a type that cluster logic needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Facts {
     /// Its place in a group's default order.
     pub rank: Rank,
-    /// Who starts and stops it.
     pub runs_as: RunsAs,
-    /// It is a member of a group, and never stands outside of one.
+    /// Its resources cannot be standalone.
     pub only_in_groups: bool,
-    /// No other type's attribute may be called as one of its own.
+    /// Its attribute names are reserved: no other type may use them.
     pub keeps_its_words: bool,
-    /// Its resources are read, kept and written by its table alone.
+    /// Its resources are parsed, stored and written from the attribute table alone.
     pub by_table: bool,
 }
 
-/// The default order of a group's members: each starts after all of a lower rank (C7).
+/// The default start order in a group: a resource starts after all those of a lower rank.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Rank {
-    /// Addresses.
     Address,
-    /// What others run on: when it is lost they stop first, and start again after it.
+    /// When storage is lost, its dependants stop first and restart after it.
     Storage,
-    /// Programs.
     Program,
 }
 
-/// Who starts and stops a resource.
+/// The user that starts and stops a resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RunsAs {
-    /// Only root can.
     Root,
-    /// The user that it names.
+    /// The user that the resource names.
     User,
 }
 
-/// A resource that is to be checked, with all that it stands among.
+/// A resource to validate, with its context.
 #[derive(Clone, Copy, Debug)]
 pub struct Given<'a> {
-    /// The whole configuration.
     pub config: &'a ClusterConfig,
-    /// Its group.
     pub group: &'a GroupConfig,
-    /// Its name.
     pub name: &'a ResourceName,
-    /// Its values.
     pub typed: &'a TypedConfig,
 }
 
-/// What is wrong with a resource.
+/// A validation error in a resource.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fault {
-    /// The attribute that it is about.
     pub attribute: &'static str,
-    /// What.
     pub message: String,
-    /// What stands there.
     pub found: String,
-    /// What could stand there.
     pub expected: String,
-    /// What to do about it.
     pub remedy: String,
 }
 
-/// For types whose values need no look at anything else.
+/// For types that need no validation beyond that of single values.
 fn unchecked(_: &Given<'_>) -> Vec<Fault> {
     Vec::new()
 }
 
-/// Names that operators see as the state of a resource; no attribute can be called so.
+/// The names of a resource's state fields, which no attribute may use.
 pub const STATE_WORDS: [&str; 14] = [
     "cardinality_id",
     "creation_seed",
@@ -192,33 +177,32 @@ pub const STATE_WORDS: [&str; 14] = [
 ];
 
 impl ResourceType {
-    /// The type to name to somebody who looks for one of its attributes: scripts are what an `exec` is.
+    /// The type to suggest to a user who looks for one of its attributes: `exec` in place of the root type.
     #[must_use]
     pub fn home(&self) -> &'static str {
         if self.name == ROOT { EXEC } else { self.name }
     }
 
-    /// Whether it is an address.
     #[must_use]
     pub fn is_address(&self) -> bool {
         self.name == FLOATING_IP || self.base == Some(FLOATING_IP)
     }
 
-    /// Whether a type of the operator's own may be called the same: it was there before this one came.
+    /// Whether a user-defined type may have the same name, because it may predate this built-in one.
     #[must_use]
     pub fn gives_way(&self) -> bool {
         self.facts.by_table || self.base == Some(FLOATING_IP) || self.tells_programs()
     }
 }
 
-/// The built-in type of this name; for an agent, that of all agents.
+/// The built-in type of this name; `ocf` for any OCF agent.
 #[must_use]
 pub fn find(name: &str) -> Option<&'static ResourceType> {
     let name = if OcfAgent::of(name).is_some() { OCF } else { name };
     TYPES.into_iter().find(|of| of.name == name)
 }
 
-/// What deciding must know of the built-in type of this name.
+/// The properties of the built-in type of this name.
 #[must_use]
 pub fn facts_of(name: &str) -> Option<Facts> {
     let facts = find(name)?.facts;
@@ -231,19 +215,19 @@ pub fn base_of(name: &str) -> Option<&'static str> {
     if OcfAgent::of(name).is_some() { Some(OCF) } else { find(name)?.base }
 }
 
-/// Every attribute, with the type that brings it. Several types may have one of the same name.
+/// Every attribute, with the type that defines it. Several types may use the same name.
 pub fn attributes() -> impl Iterator<Item = (&'static ResourceType, &'static BuiltIn)> {
     TYPES.into_iter().flat_map(|of| of.attributes.iter().map(move |attribute| (of, attribute)))
 }
 
-/// The first attribute of this name, whoever has it.
+/// The first attribute of this name in any type.
 #[must_use]
 pub fn attribute(name: &str) -> Option<(&'static ResourceType, &'static BuiltIn)> {
     attributes().find(|(_, attribute)| attribute.name == name)
 }
 
-/// The attribute of this name that a type has: the nearest on its way to the root, `line`. What Tasuki
-/// does itself, an address or a disk, runs no program, and what is a table says itself what it runs.
+/// Looks up an attribute in a type's ancestry (`line`), nearest type first. Program attributes are not
+/// inherited by types that Tasuki implements itself, such as addresses and disks, nor by table-driven types.
 #[must_use]
 pub fn attribute_of(
     line: &[&'static ResourceType],

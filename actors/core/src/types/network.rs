@@ -1,12 +1,11 @@
-//! A subnet as each server sees it: online where an interface with an address of it has a link. What needs the
-//! subnet depends on this, and goes elsewhere when it is lost.
+//! The `network` type: a subnet, online on each server where an interface with an address in it has carrier.
+//! Resources that need the subnet depend on it, and fail over when it is lost.
 
 use super::{
     Facts, Fault, Given, LOCAL, Rank, ResourceType, RunsAs,
     attribute::{DAY, DURATION, Preset, STRING, attribute},
 };
 
-/// A subnet, on every server.
 pub const NETWORK: &str = "network";
 
 pub(super) const TYPE: ResourceType = ResourceType {
@@ -22,10 +21,14 @@ pub(super) const TYPE: ResourceType = ResourceType {
     },
     check,
     attributes: &[
-        attribute("subnet", STRING, "The subnet, as its `[[network]]` has it.").required(),
-        attribute("patience", DURATION, "A link that is back within this time was not lost.")
-            .default(Preset::Seconds(1))
-            .range(0, DAY),
+        attribute("subnet", STRING, "The subnet, as written in its `[[network]]`.").required(),
+        attribute(
+            "patience",
+            DURATION,
+            "The grace period: a link that returns within this time does not count as lost.",
+        )
+        .default(Preset::Seconds(1))
+        .range(0, DAY),
     ],
 };
 
@@ -42,8 +45,8 @@ fn check(given: &Given<'_>) -> Vec<Fault> {
     if !subnets().any(|subnet| subnet == given.typed.text("subnet")) {
         let known: Vec<String> =
             networks.keys().zip(subnets()).map(|(name, subnet)| format!("`{subnet}` ({name})")).collect();
-        let message = format!("`subnet` of {} is that of no [[network]]", given.name);
-        let remedy = "write the subnet of the network that it is to watch, or add that network".to_owned();
+        let message = format!("`subnet` of {} matches no [[network]]", given.name);
+        let remedy = "use the subnet of the network to monitor, or add that network".to_owned();
         return vec![fault(message, known.join(" or "), remedy)];
     }
     let mut same = given.config.resources.iter().filter(|(name, other)| {
@@ -52,7 +55,7 @@ fn check(given: &Given<'_>) -> Vec<Fault> {
     });
     let twice = same.next().map(|(other, _)| {
         let message = format!("{} and {other} are the same network", given.name);
-        fault(message, "one resource for each subnet".to_owned(), "take one of the two out".to_owned())
+        fault(message, "one resource for each subnet".to_owned(), "remove one of the two".to_owned())
     });
     twice.into_iter().collect()
 }

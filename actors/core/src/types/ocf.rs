@@ -1,7 +1,7 @@
-//! Agents of the Open Cluster Framework, run unchanged: `type = "ocf:PROVIDER:AGENT"`.
+//! The `ocf` type: unmodified OCF resource agents, written `type = "ocf:PROVIDER:AGENT"`.
 //!
-//! What parameters an agent has only the agent knows, which is on the servers. Here they have a form alone:
-//! each is a value of its own, called `parameters.NAME`, so that any version writes back what it read.
+//! Only the agent, which is installed on the servers, knows its parameters, so only their syntax is checked
+//! here. Each is stored as a separate value, `parameters.NAME`, so that any version writes back what it read.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -20,23 +20,23 @@ use crate::{
     ids::ResourceName,
 };
 
-/// The type of all agents.
+/// The base type of all OCF agents.
 pub const OCF: &str = "ocf";
-/// Where agents are, as their contract says.
+/// `OCF_ROOT`, as the OCF specification defines it.
 const ROOT: &str = "/usr/lib/ocf";
-/// Where agents find the programs that they use: many are for root alone.
+/// The agents' `PATH`. Many of their tools are in `sbin`.
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
-/// What stands before a parameter's name among the values.
+/// The prefix of an agent parameter among a resource's values.
 pub const PARAMETER: &str = "parameters.";
-/// What an agent's resource has whose instances have roles.
+/// The attribute that marks a resource as promotable.
 pub(super) const PROMOTABLE: &str = "promotable";
-/// What stands before the line that says why an agent did not do it.
+/// The prefix of the line in which an agent explains its failure.
 pub const REASON: &str = "ocf-exit-reason:";
 
 pub(super) const TYPE: ResourceType = ResourceType {
     name: OCF,
     base: Some(CLUSTER),
-    doc: "an agent of the Open Cluster Framework, written as `ocf:PROVIDER:AGENT`",
+    doc: "an OCF resource agent, written as `ocf:PROVIDER:AGENT`",
     facts: Facts {
         rank: Rank::Program,
         runs_as: RunsAs::Root,
@@ -46,25 +46,29 @@ pub(super) const TYPE: ResourceType = ResourceType {
     },
     check,
     attributes: &[
-        attribute("parameters", AttributeKind::Parameters, "What the agent is told.").per_server(),
+        attribute("parameters", AttributeKind::Parameters, "The agent's parameters.").per_server(),
         attribute(
             PROMOTABLE,
             BOOLEAN,
-            "Its instances have roles: a resource of type `promoted` says which one is promoted.",
+            "Its instances can be promoted; a resource of type `promoted` determines which one is.",
         ),
-        attribute("check_interval", DURATION, "Between one look (the agent's `monitor`) and the next.")
+        attribute("check_interval", DURATION, "The interval between health checks (the agent's `monitor`).")
             .default(Preset::Seconds(10))
             .range(1000, DAY),
-        attribute("check_timeout", DURATION, "How long one look may take.")
+        attribute("check_timeout", DURATION, "The timeout for one health check.")
             .default(Preset::Seconds(30))
             .range(100, DAY),
-        attribute("check_level", INTEGER, "How closely the agent looks; what each level means, it says.")
-            .default(Preset::Number(0))
-            .range(0, 1000),
-        attribute("start_timeout", DURATION, "How long its start may take.")
+        attribute(
+            "check_level",
+            INTEGER,
+            "The depth of the health check (OCF_CHECK_LEVEL), as the agent defines it.",
+        )
+        .default(Preset::Number(0))
+        .range(0, 1000),
+        attribute("start_timeout", DURATION, "The timeout for its start.")
             .default(Preset::Seconds(120))
             .range(100, DAY),
-        attribute("stop_timeout", DURATION, "How long its stop may take.")
+        attribute("stop_timeout", DURATION, "The timeout for its stop.")
             .default(Preset::Seconds(120))
             .range(100, DAY),
     ],
@@ -75,28 +79,27 @@ fn check(given: &Given<'_>) -> Vec<Fault> {
     device.into_iter().chain(held(given)).collect()
 }
 
-/// What stands still, or reads on, after a lease's end could not be stopped by its agent.
+/// An agent must be stopped at lease expiry; it cannot be frozen or left running.
 fn held(given: &Given<'_>) -> Option<Fault> {
     (given.group.on_quorum_loss != QuorumLoss::Stop).then(|| Fault {
         attribute: "parameters",
         message: format!("{} has to be stopped by its agent when its server has lost its lease", given.name),
-        found: "`on_quorum_loss` of its group, which leaves programs as they are".to_owned(),
+        found: "`on_quorum_loss` of its group, which does not stop its programs".to_owned(),
         expected: "on_quorum_loss = \"stop\", which is the default".to_owned(),
-        remedy: "take `on_quorum_loss` out of the group, or the agent".to_owned(),
+        remedy: "remove `on_quorum_loss` or the agent from the group".to_owned(),
     })
 }
 
-/// An agent, by the name of its type.
+/// An OCF agent, parsed from its type name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OcfAgent<'a> {
-    /// Who made it: a folder.
+    /// A directory under `resource.d`.
     pub provider: &'a str,
-    /// Its program.
     pub name: &'a str,
 }
 
 impl<'a> OcfAgent<'a> {
-    /// Of `ocf:PROVIDER:AGENT`.
+    /// Parses `ocf:PROVIDER:AGENT`.
     #[must_use]
     pub fn of(type_name: &'a str) -> Option<Self> {
         let (provider, name) = type_name.strip_prefix("ocf:")?.split_once(':')?;
@@ -105,13 +108,13 @@ impl<'a> OcfAgent<'a> {
         (fits(provider) && fits(name)).then_some(Self { provider, name })
     }
 
-    /// Its program.
+    /// The path of its executable.
     #[must_use]
     pub fn program(self) -> String {
         format!("{ROOT}/resource.d/{}/{}", self.provider, self.name)
     }
 
-    /// What it starts first and last, as the built-in types do: addresses, then what others run on.
+    /// Its default start order, matching the built-in types: addresses, then storage, then programs.
     pub(super) fn rank(self) -> Rank {
         match self.name {
             _ if self.holds_address() || self.sets_source_address() => Rank::Address,
@@ -131,20 +134,20 @@ impl<'a> OcfAgent<'a> {
         self.name == "IPsrcaddr"
     }
 
-    /// Whether nothing is left of what it has set up once the programs of that have ended. What has only crashed
-    /// `pgsqlms` refuses to stop or to demote.
+    /// Whether the resource is fully stopped once its processes have exited. `pgsqlms` refuses to stop or
+    /// demote a crashed instance.
     pub(super) fn has_only_programs(self) -> bool {
         self.name == "pgsqlms"
     }
 }
 
-/// The block device that a `Filesystem` mounts: other servers of its group have the same, like a `disk`'s.
+/// The block device that a `Filesystem` agent mounts. It is treated as shared, like a `disk`.
 fn device(typed: &TypedConfig) -> Option<&Path> {
     let mounts = OcfAgent::of(typed.name.as_str()).is_some_and(|agent| agent.name == "Filesystem");
     typed.path("parameters.device").filter(|path| mounts && path.starts_with("/dev"))
 }
 
-/// The parameters that are given, as the agent finds them.
+/// The configured parameters, as the agent receives them.
 pub fn parameters(typed: &TypedConfig) -> impl Iterator<Item = (&str, String)> {
     typed.values.iter().filter_map(|(name, value)| {
         let text = match value {
@@ -155,8 +158,7 @@ pub fn parameters(typed: &TypedConfig) -> impl Iterator<Item = (&str, String)> {
     })
 }
 
-/// The parameters that are others now, where nothing else of an agent's resource is: its agent may take them
-/// while it runs.
+/// The parameters that changed, if nothing else did. The agent may be able to reload them.
 #[must_use]
 pub fn changed_parameters(runs: &ResourceKind, new: &ResourceKind) -> Option<BTreeSet<String>> {
     let (ResourceKind::Typed(runs), ResourceKind::Typed(new)) = (runs, new) else { return None };
@@ -169,7 +171,7 @@ pub fn changed_parameters(runs: &ResourceKind, new: &ResourceKind) -> Option<BTr
     told.collect::<Option<BTreeSet<String>>>().filter(|told| !told.is_empty())
 }
 
-/// An agent as a program that is called in this way; `None` for what is none.
+/// The `exec` configuration for one call of an agent; `None` if the resource is not an OCF agent.
 pub(super) fn program(typed: &TypedConfig, resource: &ResourceName, call: Call) -> Option<ExecConfig> {
     let agent = OcfAgent::of(typed.name.as_str())?;
     let asked = |action: &str| vec![agent.program(), action.to_owned()];
@@ -194,7 +196,7 @@ pub(super) fn program(typed: &TypedConfig, resource: &ResourceName, call: Call) 
     set("OCF_EXIT_REASON_PREFIX", REASON.to_owned());
     set("OCF_RESKEY_crm_feature_set", "3.16.2".to_owned());
     set("OCF_RESKEY_CRM_meta_timeout", limit.as_millis().to_string());
-    // Agents are milder at the first look at a resource, and take that for one by this very text.
+    // Agents are more lenient in a probe, which they recognise by an interval of exactly "0".
     set("OCF_RESKEY_CRM_meta_interval", every.as_millis().to_string());
     set("HA_LOGFACILITY", "none".to_owned());
     set("HA_debug", "0".to_owned());
@@ -213,7 +215,7 @@ pub(super) fn program(typed: &TypedConfig, resource: &ResourceName, call: Call) 
         });
     }
     if typed.flag(PROMOTABLE) && call == Call::Validate {
-        // Later it is told how many there really are.
+        // Placeholders: later calls get the real counts.
         ["promoted_max", "master_max", "clone_max"].into_iter().for_each(|name| {
             set(&format!("OCF_RESKEY_CRM_meta_{name}"), "1".to_owned());
         });
@@ -234,37 +236,35 @@ pub(super) fn program(typed: &TypedConfig, resource: &ResourceName, call: Call) 
         stop_timeout: stop,
         watch: false,
         check: Some(CheckConfig { command, interval, timeout: limit }),
-        // What it sets up may be the kernel's, and is undone by its stop alone.
+        // An agent may set up kernel state, which only its `stop` undoes.
         only_configures: true,
         ..ExecConfig::of(asked("start"))
     })
 }
 
-/// What an agent's exit code says of the server that it ran on.
+/// The meaning of an agent's exit code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OcfCode {
-    /// Done; or, of a look: it runs.
+    /// Success; for `monitor`, running.
     Ok,
-    /// It runs, and is promoted.
+    /// Running and promoted.
     Promoted,
-    /// It does not run.
     NotRunning,
-    /// It cannot run here, however often that is tried: its parameters, its rights, what it needs.
+    /// It cannot run on this server, so retrying is useless: wrong parameters, permissions or installation.
     Unfit,
-    /// It can run nowhere as it is configured.
+    /// It cannot run on any server with this configuration.
     Misconfigured,
-    /// Anything else.
     Failed,
 }
 
 impl OcfCode {
-    /// | code | means |
+    /// | code | meaning |
     /// |---|---|
-    /// | 0; 190, degraded | done, or running |
-    /// | 8; 191, degraded | running, and promoted |
+    /// | 0; 190 (degraded) | success, or running |
+    /// | 8; 191 (degraded) | running and promoted |
     /// | 7 | not running |
-    /// | 2 wrong parameter, 3 cannot do that, 4 may not, 5 not installed | not here |
-    /// | 6 wrong everywhere | nowhere |
+    /// | 2 invalid parameter, 3 unimplemented, 4 no permission, 5 not installed | cannot run on this server |
+    /// | 6 not configured | cannot run anywhere |
     /// | others | failed |
     #[must_use]
     pub fn of(code: i32) -> Self {
@@ -278,21 +278,21 @@ impl OcfCode {
         }
     }
 
-    /// What the code means, for people.
+    /// The meaning of a code, for messages.
     #[must_use]
     pub fn meaning(code: i32) -> &'static str {
         match code {
             0 => "done",
             2 => "a parameter is wrong on this server",
-            3 => "the agent cannot do that",
-            4 => "the agent lacks a right",
+            3 => "the agent does not implement the action",
+            4 => "the agent has insufficient privileges",
             5 => "something that it needs is not installed on this server",
             6 => "a parameter is wrong on every server",
-            7 => "it does not run",
+            7 => "it is not running",
             8 => "it is promoted",
             9 => "it is promoted, and has failed",
-            191 => "it is promoted, and may fail soon",
-            190 => "it runs, and may fail soon",
+            191 => "it is promoted, but degraded",
+            190 => "it is running, but degraded",
             _ => "it failed",
         }
     }

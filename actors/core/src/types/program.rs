@@ -1,5 +1,5 @@
-//! Whatever runs programs, as an `exec` resource that would do the same: so that one launcher starts them,
-//! one check looks at them, and one guard ends them.
+//! Presents every resource that runs programs as an equivalent `exec` resource, so that all of them share one
+//! launcher, one health check and one guard.
 
 use std::borrow::Cow;
 
@@ -9,31 +9,29 @@ use crate::{
     ids::ResourceName,
 };
 
-/// What a program is called for.
+/// The purpose of a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Call {
-    /// To start it.
     Start,
-    /// To stop it.
     Stop,
-    /// To look at what is up, again and again.
+    /// A recurring health check.
     Check,
-    /// To look for the first time.
+    /// The first check, which finds out whether the resource is running.
     Probe,
-    /// To say whether its configuration is right.
+    /// Validates the configuration.
     Validate,
-    /// To take other parameters while it is up.
+    /// Applies new parameters while running.
     Reload,
-    /// To hear of another instance's role.
+    /// Notifies the agent of a change to another instance.
     Notify,
 }
 
-/// The exit codes of a check, as `exec` resources have them.
+/// The exit codes of an `exec` resource's check.
 const ENDED: i32 = 1;
 const WELL: i32 = 0;
 
 impl ResourceKind {
-    /// Its programs when they are called in this way; `None` for what has none.
+    /// Its programs for a call; `None` if it runs none.
     #[must_use]
     pub fn programs(&self, resource: &ResourceName, call: Call) -> Option<Cow<'_, ExecConfig>> {
         match self {
@@ -47,7 +45,7 @@ impl ResourceKind {
         }
     }
 
-    /// What an exit code of its check would be if an `exec` resource had it.
+    /// Translates the exit code of its check to that of an `exec` check.
     #[must_use]
     pub fn check_code(&self, code: i32) -> i32 {
         if !self.has_agent() {
@@ -55,30 +53,31 @@ impl ResourceKind {
         }
         match OcfCode::of(code) {
             OcfCode::Promoted => WELL,
-            // The instance runs, and is the one that writes no more.
+            // The instance is running, but no longer promoted.
             OcfCode::Ok if self.promotes().is_some() => ENDED,
             OcfCode::Ok => WELL,
             OcfCode::NotRunning => ENDED,
-            // Beyond all codes that say something else to `exec`.
+            // Above every code that has another meaning for `exec`.
             OcfCode::Unfit | OcfCode::Misconfigured | OcfCode::Failed => 100_i32.saturating_add(code.max(0)),
         }
     }
 
-    /// Whether an exit code of its check, or none in time, says nothing of it: that an instance has failed is found by
-    /// its own check, and not by that of its promoted role.
+    /// Whether a check result (`None`: a timeout) is inconclusive. A failed instance is detected by its own
+    /// check, not by that of its promoted role.
     #[must_use]
     pub fn is_silent_about(&self, code: Option<i32>) -> bool {
         let speaks = |code| matches!(OcfCode::of(code), OcfCode::Ok | OcfCode::Promoted);
         self.promotes().is_some() && !code.is_some_and(speaks)
     }
 
-    /// Whether an exit code of its check says that an instance has failed, which its agent may mend where it is.
+    /// Whether a check result means that a promotable instance has failed, and that its agent may recover it
+    /// in place.
     #[must_use]
     pub fn may_be_mended(&self, code: i32) -> bool {
         self.is_promotable() && OcfCode::of(code) == OcfCode::Failed
     }
 
-    /// Whether nothing is left of it once its programs have ended, whatever its agent says of its stop.
+    /// Whether it is fully stopped once its processes have exited, regardless of its agent's `stop`.
     #[must_use]
     pub fn has_only_programs(&self) -> bool {
         let Self::Typed(typed) = self else { return false };
@@ -86,7 +85,7 @@ impl ResourceKind {
         ocf::OcfAgent::of(agent).is_some_and(ocf::OcfAgent::has_only_programs)
     }
 
-    /// Whether an agent of the Open Cluster Framework runs it.
+    /// Whether an OCF agent runs it.
     #[must_use]
     pub fn has_agent(&self) -> bool {
         let of_agent = |typed: &TypedConfig| ocf::OcfAgent::of(typed.name.as_str()).is_some();

@@ -1,10 +1,11 @@
-//! The promoted role among the instances of an agent's resource: where its group is, the instance there is the
-//! one that writes.
+//! The `promoted` type: the promoted role of a promotable OCF resource. The instance on the server that owns
+//! its group is promoted.
 //!
-//! The instances are a `[[resource]]` of their own, one on each server. Who is promoted is a group like any other:
-//! under a lease, with an epoch, on one server at a time. Its start is the agent's `promote`, its stop `demote`.
+//! The instances are a separate `[[resource]]`, one on each server. The role belongs to an ordinary group, so
+//! it has a lease, an epoch and one owner at a time. Its start is the agent's `promote`, and its stop is
+//! `demote`.
 //!
-//! Outside of groups it stands for all instances, for agents whose programs all take writes.
+//! As a standalone resource it promotes every instance, for multi-primary agents.
 
 use super::{
     CLUSTER, Facts, Fault, Given, PARAMETER, Rank, ResourceType, RunsAs,
@@ -20,15 +21,14 @@ use crate::{
     ids::ResourceName,
 };
 
-/// The type of what is promoted.
 pub const PROMOTED: &str = "promoted";
-/// The agent's type, among the values of what is to be run.
+/// The value that holds the agent's type name; added by [`with_agent`].
 pub(super) const AGENT: &str = "agent";
 
 pub(super) const TYPE: ResourceType = ResourceType {
     name: PROMOTED,
     base: Some(CLUSTER),
-    doc: "the promoted one of an agent's instances, where its group is; outside of groups, each of them",
+    doc: "promotes an agent's instance where its group runs; as a standalone resource, every instance",
     facts: Facts {
         rank: Rank::Program,
         runs_as: RunsAs::Root,
@@ -38,33 +38,32 @@ pub(super) const TYPE: ResourceType = ResourceType {
     },
     check,
     attributes: &[
-        attribute(
-            "of",
-            STRING,
-            "The `[[resource]]` whose instance is promoted: an agent's, with `promotable`.",
-        )
-        .required(),
-        attribute("check_interval", DURATION, "Between one look (the agent's `monitor`) and the next.")
+        attribute("of", STRING, "The `[[resource]]` to promote: an OCF agent with `promotable`.").required(),
+        attribute("check_interval", DURATION, "The interval between health checks (the agent's `monitor`).")
             .default(Preset::Seconds(10))
             .range(1000, DAY),
-        attribute("check_timeout", DURATION, "How long one look may take.")
+        attribute("check_timeout", DURATION, "The timeout for one health check.")
             .default(Preset::Seconds(30))
             .range(100, DAY),
-        attribute("start_timeout", DURATION, "How long the agent's `promote` may take.")
+        attribute("start_timeout", DURATION, "The timeout for the agent's `promote`.")
             .default(Preset::Seconds(120))
             .range(100, DAY),
-        attribute("stop_timeout", DURATION, "How long its `demote` may take, before the instance is ended.")
-            .default(Preset::Seconds(120))
-            .range(100, DAY),
+        attribute(
+            "stop_timeout",
+            DURATION,
+            "The timeout for its `demote`, after which the instance is killed.",
+        )
+        .default(Preset::Seconds(120))
+        .range(100, DAY),
     ],
 };
 
 fn check(given: &Given<'_>) -> Vec<Fault> {
     let of = given.typed.text("of");
     let found = match given.config.resources.get(&ResourceName::from(of)) {
-        None => format!("`{of}`, which is no `[[resource]]`"),
+        None => format!("`{of}`, which is not a `[[resource]]`"),
         Some(known) if !known.resource.kind.is_promotable() => {
-            format!("`{of}`, which has no instances with roles")
+            format!("`{of}`, which is not promotable")
         }
         Some(known) if matches!(known.cardinality, Cardinality::Number(_)) => {
             format!("`{of}`, which does not run on every server")
@@ -77,11 +76,11 @@ fn check(given: &Given<'_>) -> Vec<Fault> {
         found,
         expected: "a `[[resource]]` of an agent with promotable = true and cardinality = \"uniform\""
             .to_owned(),
-        remedy: "name that resource, or give it these two".to_owned(),
+        remedy: "name such a resource, or add these two settings to it".to_owned(),
     }]
 }
 
-/// One instance is promoted, or each of them; what promotes one of some would make two that write.
+/// Either one instance is promoted, or all are. A second `promoted` resource would create two primaries.
 fn alone(given: &Given<'_>, of: &str) -> Vec<Fault> {
     let members = given.config.groups.values().flat_map(|group| &group.resources);
     let outside = given.config.resources.iter().map(|(name, definition)| (name, &definition.resource));
@@ -91,15 +90,15 @@ fn alone(given: &Given<'_>, of: &str) -> Vec<Fault> {
         given.config.resources.get(given.name).is_none_or(|own| own.cardinality == Cardinality::Uniform);
     let (message, found, expected, remedy) = match first {
         Some(other) if other != given.name => (
-            format!("{} promotes what {other} does", given.name),
+            format!("{} promotes the same resource as {other}", given.name),
             format!("`{of}`, of which {other} promotes an instance"),
-            "one resource of type `promoted` for each that has instances with roles",
-            "take one of the two out; if all instances are to be promoted, make it a [[resource]] with cardinality = \
+            "one resource of type `promoted` for each promotable resource",
+            "remove one of the two; to promote all instances, make it a [[resource]] with cardinality = \
              \"uniform\"",
         ),
         _ if !everywhere => (
             format!("{} promotes some of the instances", given.name),
-            "another cardinality than \"uniform\", outside of groups".to_owned(),
+            "a cardinality other than \"uniform\" on a standalone resource".to_owned(),
             "one promoted instance, or all",
             "write cardinality = \"uniform\" for all of them, or make it a [[group.resource]] for one",
         ),
@@ -108,8 +107,8 @@ fn alone(given: &Given<'_>, of: &str) -> Vec<Fault> {
     vec![Fault { attribute: "of", message, found, expected: expected.to_owned(), remedy: remedy.to_owned() }]
 }
 
-/// What a group depends on that promotes an instance of this resource: on its own server it runs, before it and for
-/// longer.
+/// The implicit dependencies of a group that promotes `of`: the local instance starts before the group and
+/// stops after it.
 #[must_use]
 pub fn dependencies(of: &str) -> ([StartDependency; 2], StopDependency) {
     let on = || Named::Resource(of.into());
@@ -124,7 +123,6 @@ pub fn dependencies(of: &str) -> ([StartDependency; 2], StopDependency) {
 }
 
 impl ResourceKind {
-    /// Whether its instances have roles, of which one is promoted.
     #[must_use]
     pub fn is_promotable(&self) -> bool {
         matches!(self, Self::Typed(typed) if typed.flag(PROMOTABLE) && typed.name.as_str() != PROMOTED)
@@ -140,7 +138,7 @@ impl ResourceKind {
     }
 }
 
-/// With what the agent is told, which stands at the resource whose instance is promoted.
+/// Adds the agent's type and parameters, which are configured on the promotable resource `of`.
 pub(crate) fn with_agent(typed: &TypedConfig, of: &TypedConfig) -> TypedConfig {
     let told = of.values.iter().filter(|(name, _)| name.starts_with(PARAMETER));
     let mut values = typed.values.clone();

@@ -1,4 +1,4 @@
-//! A route for what leaves from a floating address: it comes and goes with that.
+//! The `route` type: a route whose source is a floating IP address of the same group.
 
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -8,13 +8,12 @@ use super::{
 };
 use crate::{config::TypedConfig, ids::ServerName};
 
-/// A route.
 pub const ROUTE: &str = "route";
 
 pub(super) const TYPE: ResourceType = ResourceType {
     name: ROUTE,
     base: Some(CLUSTER),
-    doc: "a route for what leaves from an address of its group",
+    doc: "a route whose source is an address of its group",
     facts: Facts {
         rank: Rank::Address,
         runs_as: RunsAs::Root,
@@ -24,40 +23,34 @@ pub(super) const TYPE: ResourceType = ResourceType {
     },
     check,
     attributes: &[
-        attribute("to", STRING, "Where it leads: an IPv4 subnet such as `10.9.0.0/16`, or `default`.")
+        attribute("to", STRING, "The destination: an IPv4 subnet such as `10.9.0.0/16`, or `default`.")
             .required(),
-        attribute(
-            "source",
-            AttributeKind::Address,
-            "The floating address of its group from which it leaves.",
-        )
-        .required()
-        .per_server(),
-        attribute("via", AttributeKind::Address, "The router; without one, `to` is on the same link.")
+        attribute("source", AttributeKind::Address, "The source: a floating IP address of its group.")
+            .required()
             .per_server(),
-        attribute("metric", INTEGER, "Of several routes to the same place the lowest is taken.")
+        attribute("via", AttributeKind::Address, "The gateway; without one, `to` is on the same link.")
+            .per_server(),
+        attribute("metric", INTEGER, "Among routes to the same destination, the lowest metric wins.")
             .range(1, 1 << 31),
     ],
 };
 
-/// A route as it is on one server.
+/// A route's settings on one server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RouteConfig {
-    /// The subnet that it leads to, and its prefix length; 0 means everywhere.
+    /// The destination subnet and its prefix length; 0 is the default route.
     pub to: (Ipv4Addr, u8),
-    /// From which address.
     pub source: Ipv4Addr,
-    /// The router.
+    /// The gateway.
     pub via: Option<Ipv4Addr>,
-    /// Its metric.
     pub metric: Option<u32>,
 }
 
 impl RouteConfig {
-    /// Reads its values.
+    /// Parses a resource's values.
     ///
     /// # Errors
-    /// The attribute that is wrong, with what could stand there.
+    /// The invalid attribute, and a description of the valid values.
     pub fn of(typed: &TypedConfig) -> Result<Self, (&'static str, &'static str)> {
         let address = |key| typed.text(key).parse().ok();
         let via = Some(typed.text("via")).filter(|via| !via.is_empty());
@@ -71,7 +64,7 @@ impl RouteConfig {
     }
 }
 
-/// A subnet without any bits of a host.
+/// Parses a subnet, whose host bits must be zero.
 fn subnet(text: &str) -> Option<(Ipv4Addr, u8)> {
     if text == "default" {
         return Some((Ipv4Addr::UNSPECIFIED, 0));
@@ -93,10 +86,10 @@ fn on(given: &Given<'_>, server: &ServerName) -> Option<Fault> {
         Err((attribute, expected)) => {
             return Some(Fault {
                 attribute,
-                message: format!("`{attribute}` of {} is of no use on {server}", given.name),
+                message: format!("`{attribute}` of {} is invalid on {server}", given.name),
                 found: format!("`{}`", typed.text(attribute)),
                 expected: expected.to_owned(),
-                remedy: "correct it; routes of IPv6 are set by a program with `only_configures = true`"
+                remedy: "correct it; for an IPv6 route, use a program with `only_configures = true`"
                     .to_owned(),
             });
         }
@@ -104,7 +97,7 @@ fn on(given: &Given<'_>, server: &ServerName) -> Option<Fault> {
     let own: Vec<IpAddr> = given.group.addresses_on(server).map(|(_, address)| address).collect();
     (!own.contains(&route.source.into())).then(|| Fault {
         attribute: "source",
-        message: format!("{} leaves from an address that its group does not have on {server}", given.name),
+        message: format!("the source of {} is not an address of its group on {server}", given.name),
         found: format!("`{}`", route.source),
         expected: match own.is_empty() {
             true => "a floating address in the same group; there is none".to_owned(),

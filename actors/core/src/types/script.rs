@@ -1,5 +1,5 @@
-//! An action script as Oracle's cluster calls it: one program that is told `start`, `stop`, `check`, `clean`
-//! or `abort`, and finds the attributes of its resource as `_CRS_NAME`.
+//! The `script` type: an Oracle Clusterware action script. One program is called with `start`, `stop`,
+//! `check`, `clean` or `abort`, and gets the resource's attributes as `_CRS_*` variables.
 
 use super::{
     CLUSTER, Facts, Rank, ResourceType, RunsAs,
@@ -8,7 +8,6 @@ use super::{
 };
 use crate::config::{CheckConfig, ExecConfig, TypedConfig};
 
-/// An action script.
 pub const SCRIPT: &str = "script";
 
 pub(super) const TYPE: ResourceType = ResourceType {
@@ -25,33 +24,32 @@ pub(super) const TYPE: ResourceType = ResourceType {
     check: unchecked,
     attributes: &[
         attribute("action_script", AttributeKind::Path, "The script.").required(),
-        attribute("user", STRING, "It runs as this user; as Tasuki's own otherwise."),
-        attribute("check_interval", DURATION, "Between one check and the next.")
+        attribute("user", STRING, "The user that runs it; by default Tasuki's own."),
+        attribute("check_interval", DURATION, "The interval between health checks.")
             .default(Preset::Seconds(60))
             .range(1000, DAY),
-        attribute("check_timeout", DURATION, "How long one check may take.")
+        attribute("check_timeout", DURATION, "The timeout for one health check.")
             .default(Preset::Seconds(60))
             .range(100, DAY),
-        attribute("start_timeout", DURATION, "How long a start may take; then comes abort.")
+        attribute("start_timeout", DURATION, "The timeout for `start`, after which `abort` is called.")
             .default(Preset::Seconds(1800))
             .range(100, DAY),
-        attribute("stop_timeout", DURATION, "How long a stop may take; then comes abort.")
+        attribute("stop_timeout", DURATION, "The timeout for `stop`, after which `abort` is called.")
             .default(Preset::Seconds(1800))
             .range(100, DAY),
-        attribute("clean_timeout", DURATION, "How long clean may take, and abort.")
+        attribute("clean_timeout", DURATION, "The timeout for `clean`, and for `abort`.")
             .default(Preset::Seconds(60))
             .range(100, DAY),
         attribute(
             "only_configures",
             BOOLEAN,
-            "`start` leaves nothing running (a route, a setting); without it, one whose program another \
-             service manager has is refused.",
+            "`start` leaves nothing running (a route, a setting); otherwise a start that hands its program to another service manager is refused.",
         )
         .default(Preset::Flag(false)),
     ],
 };
 
-/// The script as a program.
+/// The equivalent `exec` configuration.
 pub(super) fn program(typed: &TypedConfig) -> ExecConfig {
     let action = |word: &str| action(typed, word);
     let user = Some(typed.text("user")).filter(|user| !user.is_empty());

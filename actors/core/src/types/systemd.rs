@@ -1,5 +1,5 @@
-//! A service that systemd runs, on the server that the cluster says. What its unit must be like there is in
-//! [`unit`](super::unit).
+//! The `systemd` type: a systemd service that runs on its group's owner. [`unit`](super::unit) validates the
+//! unit on each server.
 
 use super::{
     CLUSTER, Facts, Fault, Given, Rank, ResourceType, RunsAs,
@@ -7,19 +7,18 @@ use super::{
 };
 use crate::config::{QuorumLoss, ResourceKind};
 
-/// A service that systemd runs.
 pub const SYSTEMD: &str = "systemd";
 /// The unit that runs Tasuki itself.
 pub const OWN_UNIT: &str = "tasuki.service";
 
 const SUFFIX: &str = ".service";
-/// The longest name that systemd takes.
+/// systemd's limit for the length of a unit name.
 const LONGEST: usize = 255;
 
 pub(super) const TYPE: ResourceType = ResourceType {
     name: SYSTEMD,
     base: Some(CLUSTER),
-    doc: "a service that systemd runs, where its group is",
+    doc: "a systemd service, running where its group runs",
     facts: Facts {
         rank: Rank::Program,
         runs_as: RunsAs::Root,
@@ -33,14 +32,14 @@ pub(super) const TYPE: ResourceType = ResourceType {
         attribute(
             "start_timeout",
             DURATION,
-            "How long its start may take: no less than TimeoutStartSec of the unit.",
+            "The timeout for its start: at least the unit's TimeoutStartSec.",
         )
         .default(Preset::Seconds(1800))
         .range(100, DAY),
         attribute(
             "stop_timeout",
             DURATION,
-            "How long its stop may take, before what is left is killed: no less than TimeoutStopSec of the unit.",
+            "The timeout for its stop, after which its processes are killed: at least the unit's TimeoutStopSec.",
         )
         .default(Preset::Seconds(1800))
         .range(100, DAY),
@@ -60,16 +59,13 @@ fn misnamed(given: &Given<'_>, unit: &str) -> Option<Fault> {
     let fault = |expected: &str, remedy: String| {
         Some(Fault {
             attribute: "unit",
-            message: format!(
-                "`unit` of {} names no service that systemd could run for the cluster",
-                given.name
-            ),
+            message: format!("`unit` of {} is not a systemd service that the cluster can manage", given.name),
             found: format!("`{unit}`"),
             expected: expected.to_owned(),
             remedy,
         })
     };
-    let listed = "`systemctl list-unit-files --type=service` lists those of a server";
+    let listed = "`systemctl list-unit-files --type=service` lists a server's services";
     let letters = |letter: char| letter.is_ascii_alphanumeric() || ":-_.\\@".contains(letter);
     let Some(name) = unit.strip_suffix(SUFFIX).filter(|name| !name.is_empty()) else {
         let other_kind = unit.rsplit_once('.').is_some_and(|(_, kind)| OTHER_KINDS.contains(&kind));
@@ -85,19 +81,19 @@ fn misnamed(given: &Given<'_>, unit: &str) -> Option<Fault> {
     }
     if name.ends_with('@') {
         let remedy = format!("name one of its instances, as in `{name}main{SUFFIX}`");
-        return fault("a service, and no template of several", remedy);
+        return fault("a service, not a template", remedy);
     }
     if unit == OWN_UNIT {
-        return fault("another service than Tasuki's own", "take this resource out".to_owned());
+        return fault("a service other than Tasuki's own", "remove this resource".to_owned());
     }
     None
 }
 
-/// Units that are no services.
+/// The other unit types.
 const OTHER_KINDS: &[&str] =
     &["automount", "device", "mount", "path", "scope", "slice", "socket", "swap", "target", "timer"];
 
-/// One that another resource starts and stops on the same server. Of two, the later one is told.
+/// Refuses a unit that another resource manages on the same server. Reported once, on the later name.
 fn taken(given: &Given<'_>) -> Option<Fault> {
     for server in &given.group.servers {
         let own = given.typed.on(server);
@@ -111,7 +107,7 @@ fn taken(given: &Given<'_>) -> Option<Fault> {
                     message: format!("{} and {name} start and stop the same service on {server}", given.name),
                     found: format!("`{}` in both", own.text("unit")),
                     expected: "one resource for each service of a server".to_owned(),
-                    remedy: "take one of the two out, or give it another unit".to_owned(),
+                    remedy: "remove one of the two, or give it another unit".to_owned(),
                 });
             }
         }
@@ -119,14 +115,14 @@ fn taken(given: &Given<'_>) -> Option<Fault> {
     None
 }
 
-/// A guard ends what systemd runs when the lease ends: it can neither stand still nor read on.
+/// The guard always stops a systemd service at lease expiry; it cannot be frozen or left running.
 fn held(given: &Given<'_>) -> Option<Fault> {
     (given.group.on_quorum_loss != QuorumLoss::Stop).then(|| Fault {
         attribute: "unit",
         message: format!("{} can only be stopped when its server has lost its lease", given.name),
         found: "`on_quorum_loss` of its group, which asks for something else".to_owned(),
         expected: "on_quorum_loss = \"stop\", which is the default".to_owned(),
-        remedy: "take `on_quorum_loss` out of the group, or give the service a group of its own".to_owned(),
+        remedy: "remove `on_quorum_loss` from the group, or give the service a group of its own".to_owned(),
     })
 }
 
@@ -198,7 +194,7 @@ mod tests {
             found.first().map(|fault| fault.remedy.clone())
         };
         let of_a_server =
-            Some("`systemctl list-unit-files --type=service` lists those of a server".to_owned());
+            Some("`systemctl list-unit-files --type=service` lists a server's services".to_owned());
         for fine in ["mysqld.service", "postgresql@15-main.service", "a\\x2db.service"] {
             assert_eq!(remedy(fine), None, "{fine}");
         }
@@ -206,7 +202,7 @@ mod tests {
         assert_eq!(remedy("php8.2-fpm"), Some("write `unit = \"php8.2-fpm.service\"`".into()));
         let instance = "name one of its instances, as in `postgresql@main.service`";
         assert_eq!(remedy("postgresql@.service"), Some(instance.into()));
-        assert_eq!(remedy("tasuki.service"), Some("take this resource out".into()));
+        assert_eq!(remedy("tasuki.service"), Some("remove this resource".into()));
         for wrong in ["", ".service", "docker.socket", "my sqld.service", "../x.service", "データ.service"]
         {
             assert_eq!(remedy(wrong), of_a_server, "{wrong}");

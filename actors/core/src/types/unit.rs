@@ -1,16 +1,16 @@
-//! What a unit of systemd must be like on a server that is to run it for the cluster: judged by what systemd
-//! says of it there.
+//! Checks whether a systemd unit is suitable as a cluster resource, from the properties that systemd reports
+//! on a server.
 
 use std::time::Duration;
 
-/// A unit, as systemd describes it.
+/// A unit's properties.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Unit {
-    /// Its own name, where it was asked for by another one.
+    /// Its canonical name, which differs from an alias.
     pub id: String,
     /// LoadState: `loaded`, `masked`, `not-found` and so on.
     pub loaded: String,
-    /// Why it is not loaded, in systemd's words.
+    /// systemd's LoadError.
     pub load_error: String,
     /// ActiveState.
     pub active: String,
@@ -20,25 +20,22 @@ pub struct Unit {
     pub kind: String,
     /// RemainAfterExit= of the service.
     pub remains: bool,
-    /// TimeoutStartSec=; `None` where it has no end.
+    /// TimeoutStartSec=; `None` for infinity.
     pub start_timeout: Option<Duration>,
-    /// TimeoutStopSec=; `None` where it has no end.
+    /// TimeoutStopSec=; `None` for infinity.
     pub stop_timeout: Option<Duration>,
 }
 
 /// Whether a unit runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Activity {
-    /// It does.
     Running,
     /// It is being started or stopped: ask again.
     Changing,
-    /// It does not.
     Stopped,
 }
 
 impl Unit {
-    /// Whether it runs.
     #[must_use]
     pub fn activity(&self) -> Activity {
         match self.active.as_str() {
@@ -48,16 +45,14 @@ impl Unit {
         }
     }
 
-    /// Why it cannot be a resource, if so, with what to do.
+    /// Why the unit cannot be a resource, with a remedy; `None` if it can.
     #[must_use]
     pub fn unfit(&self) -> Option<String> {
         let id = &self.id;
         match self.loaded.as_str() {
             "loaded" | "merged" => {}
             "not-found" => {
-                return Some(format!(
-                    "there is no unit {id} here; install what brings it, or correct `unit`"
-                ));
+                return Some(format!("there is no unit {id} here; install its package, or correct `unit`"));
             }
             "masked" => {
                 return Some(format!(
@@ -77,8 +72,8 @@ impl Unit {
         })
     }
 
-    /// What would do harm if the cluster ran it with these time-outs, with what to do. `at_boot` are the units
-    /// that start with the server and have it started.
+    /// Warnings, with remedies, about running the unit with these timeouts. `at_boot` lists the enabled units
+    /// that start it.
     #[must_use]
     pub fn harm(&self, start_timeout: Duration, stop_timeout: Duration, at_boot: &[String]) -> Vec<String> {
         let id = &self.id;
@@ -88,7 +83,7 @@ impl Unit {
             starters.push(id.clone());
         }
         if !starters.is_empty() {
-            // What waits for a connection or a time would start it before the next boot, too.
+            // A socket or timer could start it before the next boot, so those need `--now`.
             let (services, triggers): (Vec<_>, Vec<_>) =
                 starters.into_iter().partition(|name| name.ends_with(".service"));
             let disable = |now: &str, names: &[String]| {
@@ -109,7 +104,7 @@ impl Unit {
             if let Some(wanted) = wanted.filter(|wanted| *wanted > limit) {
                 let least = wanted.as_millis().div_ceil(1000);
                 harm.push(format!(
-                    "{id} may take {least} s by its {theirs}, and would be given up after {} s; write \
+                    "{id} may take {least} s by its {theirs}, but would time out after {} s; write \
                      `{ours} = \"{least}s\"` or more",
                     limit.as_secs_f64()
                 ));
@@ -143,7 +138,7 @@ mod tests {
             change(&mut unit);
             unit.unfit().unwrap_or_default()
         };
-        assert!(told(|unit| unit.loaded = "not-found".into()).contains("install what brings it"));
+        assert!(told(|unit| unit.loaded = "not-found".into()).contains("install its package"));
         assert!(told(|unit| unit.loaded = "masked".into()).contains("`systemctl unmask db.service`"));
         let broken = told(|unit| {
             unit.loaded = "bad-setting".into();
@@ -180,7 +175,7 @@ mod tests {
         let long = Duration::from_secs(1800);
         assert_eq!(unit().harm(Duration::from_secs(90), Duration::ZERO, &[]), Vec::<String>::new());
         let told = unit().harm(Duration::from_millis(1500), long, &[]).join("");
-        let expected = "may take 90 s by its TimeoutStartSec, and would be given up after 1.5 s; write \
+        let expected = "may take 90 s by its TimeoutStartSec, but would time out after 1.5 s; write \
                         `start_timeout = \"90s\"` or more";
         assert!(told.ends_with(expected), "{told}");
     }

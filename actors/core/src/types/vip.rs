@@ -1,5 +1,5 @@
-//! Addresses that stand on a `network`: they need it online where they are, stop with it, and go to a server
-//! that has it.
+//! The `vip` and `scan_vip` types: addresses that depend on a `network` resource. They need it online on
+//! their server, stop with it, and fail over to a server that has it.
 
 use std::net::IpAddr;
 
@@ -16,9 +16,9 @@ use crate::{
     ids::{ResourceName, ServerName},
 };
 
-/// The address of one server, which others keep while that cannot have it.
+/// One server's address, which another server holds while its home cannot.
 pub const VIP: &str = "vip";
-/// An address of the cluster as a whole.
+/// A cluster-wide address.
 pub const SCAN_VIP: &str = "scan_vip";
 
 const FACTS: Facts = Facts {
@@ -32,7 +32,7 @@ const FACTS: Facts = Facts {
 pub(super) const OF_A_SERVER: ResourceType = ResourceType {
     name: VIP,
     base: Some(FLOATING_IP),
-    doc: "the address of one server, which another one keeps while that cannot have it",
+    doc: "one server's address, which another server holds while its home cannot",
     facts: FACTS,
     check: unchecked,
     attributes: &[
@@ -44,14 +44,14 @@ pub(super) const OF_A_SERVER: ResourceType = ResourceType {
 pub(super) const OF_THE_CLUSTER: ResourceType = ResourceType {
     name: SCAN_VIP,
     base: Some(FLOATING_IP),
-    doc: "an address of the cluster as a whole, which keeps away from others of its kind",
+    doc: "a cluster-wide address, placed apart from the others of its type",
     facts: FACTS,
     check: unchecked,
     attributes: &[attribute(NETWORK, STRING, "The resource of type `network` that it needs.").required()],
 };
 
 impl AddressExtras {
-    /// What an address asks of others without being told to, in each of its two lists.
+    /// The implicit start and stop dependencies of an address.
     #[must_use]
     pub fn brings(&self) -> (Vec<StartDependency>, Vec<StopDependency>) {
         let Some(network) = &self.network else { return Default::default() };
@@ -73,7 +73,7 @@ impl AddressExtras {
     }
 }
 
-/// What is wrong with addresses that stand on a network, by the resource that it is about.
+/// Validates the addresses that depend on a `network` resource.
 #[must_use]
 pub fn address_faults(config: &ClusterConfig) -> Vec<(ResourceName, Fault)> {
     let addresses: Vec<Address<'_>> = resources(config).filter_map(Address::of).collect();
@@ -91,7 +91,7 @@ fn resources(config: &ClusterConfig) -> impl Iterator<Item = (&ResourceName, &Re
     members.chain(config.resources.iter().map(|(name, definition)| (name, &definition.resource)))
 }
 
-/// An address that stands on a network.
+/// An address that depends on a `network` resource.
 struct Address<'a> {
     name: &'a ResourceName,
     address: IpAddr,
@@ -106,14 +106,14 @@ impl<'a> Address<'a> {
         Some(Self { name, address: floating.address, home: home.as_ref(), network: network.as_ref()? })
     }
 
-    /// What it names is no network, or another one. That there is nothing of the name is told with all
-    /// dependencies.
+    /// Refuses a `network` that is of another type or does not contain the address. An undefined name is
+    /// reported by the dependency check.
     fn misplaced(&self, config: &ClusterConfig) -> Option<Fault> {
         let (_, found) = resources(config).find(|(name, _)| *name == self.network)?;
         let Some(typed) = found.kind.typed(NETWORK) else {
             return Some(Fault {
                 attribute: NETWORK,
-                message: format!("`{NETWORK}` of {} names something else", self.name),
+                message: format!("`{NETWORK}` of {} is not a network resource", self.name),
                 found: format!("`{}`, a resource of type `{}`", self.network, found.kind.type_name()),
                 expected: format!("a [[resource]] of type `{NETWORK}`"),
                 remedy: format!("add one for the subnet, with type = \"{NETWORK}\", and name it here"),
@@ -131,7 +131,7 @@ impl<'a> Address<'a> {
         })
     }
 
-    /// Another one is the same server's, on the same network.
+    /// Refuses a second `vip` for the same server and network.
     fn twice(&self, other: &Self) -> Option<Fault> {
         let home = self.home.filter(|home| Some(*home) == other.home && self.network == other.network)?;
         Some(Fault {
@@ -142,7 +142,7 @@ impl<'a> Address<'a> {
             ),
             found: format!("`{home}` in both"),
             expected: format!("one `{VIP}` for each server and network"),
-            remedy: format!("take one of the two out, or make it a `{FLOATING_IP}`"),
+            remedy: format!("remove one of the two, or make it a `{FLOATING_IP}`"),
         })
     }
 }

@@ -148,68 +148,65 @@ fn what_is_wrong_is_pointed_at() {
     let cases = [
         (
             "hrad(a)",
-            "[hrad](a): `hrad` is no kind of start dependency; `hard`, `weak`, `attraction`, `pullup` or \
+            "[hrad](a): `hrad` is not a kind of start dependency; `hard`, `weak`, `attraction`, `pullup` or \
              `dispersion`; did you mean `hard`?",
         ),
         (
             "hard(a) exclusion(preempt_pre:e)",
-            "hard(a) [exclusion](preempt_pre:e): `exclusion` belongs to later versions of the reference and \
-             does not exist here; `hard`, `weak`, `attraction`, `pullup` or `dispersion`; use `dispersion` to \
+            "hard(a) [exclusion](preempt_pre:e): `exclusion`, from later versions of Oracle Clusterware, is not supported; `hard`, `weak`, `attraction`, `pullup` or `dispersion`; use `dispersion` to \
              keep two resources on different servers",
         ),
         (
             "hard(gobal:a)",
-            "hard([gobal]:a): `gobal` is no modifier of `hard`; `intermediate`, `global` or `type`, each at \
+            "hard([gobal]:a): `gobal` is not a modifier of `hard`; `intermediate`, `global` or `type`, each at \
              most once, then the name; did you mean `global`?",
         ),
         (
             "hard(a,concurrent:b)",
-            "hard(a,[concurrent]:b): `concurrent` is no modifier of `hard`; `intermediate`, `global` or \
-             `type`, each at most once, then the name; `hard` does not have it: take it out",
+            "hard(a,[concurrent]:b): `concurrent` is not a modifier of `hard`; `intermediate`, `global` or \
+             `type`, each at most once, then the name; `hard` does not have it: remove it",
         ),
         (
             "hard:global(a)",
-            "hard:[global](a): `global` of `hard` stands at the wrong side of the bracket; \
+            "hard:[global](a): `global` of `hard` is on the wrong side of the bracket; \
              `hard(global:NAME)`; write `hard(global:NAME)`",
         ),
         (
             "pullup(always:a)",
-            "pullup([always]:a): `always` of `pullup` stands at the wrong side of the bracket; \
+            "pullup([always]:a): `always` of `pullup` is on the wrong side of the bracket; \
              `pullup:always(NAME)`; write `pullup:always(NAME)`",
         ),
         (
             "weak:soon(a)",
-            "weak:[soon](a): `soon` is no modifier of `weak`; `weak(` without a modifier; take it out, or \
-             correct it",
+            "weak:[soon](a): `soon` is not a modifier of `weak`; `weak(` without a modifier; remove or correct it",
         ),
         (
             "hard(global:global:a)",
-            "hard(global:[global]:a): `global` stands here twice; each modifier once; take one of the two out",
+            "hard(global:[global]:a): `global` appears twice; each modifier once; remove one of the two",
         ),
         (
             "pullup:always:always(a)",
-            "pullup:always:[always](a): `always` stands here twice; each modifier once; take one of the two \
-             out",
+            "pullup:always:[always](a): `always` appears twice; each modifier once; remove one of the two",
         ),
         (
             "hard(type:global:t)",
-            "hard([type]:global:t): `type` does not stand last, before the name; modifiers, then `type:`, \
+            "hard([type]:global:t): `type` must come last, directly before the name; modifiers, then `type:`, \
              then the name of a type; put `type:` directly before the name",
         ),
         (
             "hard()",
             "hard([]): a name is missing; the name of a resource, or `type:` and the name of a type; write a \
-             name there, or take the comma or the brackets out",
+             name there, or remove the comma or the brackets",
         ),
         (
             "hard(a,,b)",
             "hard(a,[],b): a name is missing; the name of a resource, or `type:` and the name of a type; \
-             write a name there, or take the comma or the brackets out",
+             write a name there, or remove the comma or the brackets",
         ),
         (
             "hard(type:)",
             "hard(type:[]): a name is missing; the name of a resource, or `type:` and the name of a type; \
-             write a name there, or take the comma or the brackets out",
+             write a name there, or remove the comma or the brackets",
         ),
         (
             "hard a",
@@ -228,12 +225,11 @@ fn what_is_wrong_is_pointed_at() {
         (
             "hard(a), weak(b)",
             "hard(a)[,] weak(b): ',' does not belong here; kinds separated by spaces: `hard(a) pullup(a)`; \
-             take it out",
+             remove it",
         ),
         (
             "hard(db#1)",
-            "hard([db#1]): `db#1` has '#' in it; a name, then `,` or `)`; correct the name, or close the \
-             bracket before it goes on",
+            "hard([db#1]): `db#1` has '#' in it; a name, then `,` or `)`; correct the name, or close the bracket after it",
         ),
     ];
     for (text, expected) in cases {
@@ -241,13 +237,13 @@ fn what_is_wrong_is_pointed_at() {
     }
     assert_eq!(
         wrong_stop("pullup(a)"),
-        "[pullup](a): `pullup` is no kind of stop dependency; `hard`, the only kind of stop dependency; use \
+        "[pullup](a): `pullup` is not a kind of stop dependency; `hard`, the only kind of stop dependency; use \
          `hard`, or make it a start dependency"
     );
     assert_eq!(
         wrong_stop("hard(uniform:a)"),
-        "hard([uniform]:a): `uniform` is no modifier of `hard`; `intermediate`, `global`, `shutdown` or \
-         `type`, each at most once, then the name; `hard` does not have it: take it out"
+        "hard([uniform]:a): `uniform` is not a modifier of `hard`; `intermediate`, `global`, `shutdown` or \
+         `type`, each at most once, then the name; `hard` does not have it: remove it"
     );
 }
 

@@ -1,4 +1,4 @@
-//! A configuration that changes while the group runs, as [`changes`] says beforehand.
+//! Applies a configuration change to a running group, as [`changes`] predicts it.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +16,7 @@ use crate::{
 };
 
 impl Lifecycle {
-    /// Goes by another configuration from now on; says whether it is another one.
+    /// Switches to a new configuration. Returns whether it differs.
     pub(super) fn configured(&mut self, new: GroupConfig, now: Timestamp, actions: &mut Vec<Action>) -> bool {
         if new == self.wanted {
             return false;
@@ -26,7 +26,8 @@ impl Lifecycle {
         let reloadable = reloadable(&self.config, &new, &self.server);
         let mut config = new.clone();
         for (name, before) in std::mem::take(&mut self.config.resources) {
-            // What may run is looked at and stopped as what it was started as.
+            // A resource that may be running is checked and stopped with the settings that it was started
+            // with.
             let runs = self.resources.get(&name).is_some_and(|r| r.state != ResourceState::Offline);
             match config.resources.get_mut(&name) {
                 Some(after) if runs => {
@@ -61,7 +62,7 @@ impl Lifecycle {
         };
         let told = reloadable.into_keys().chain(learning.into_keys());
         actions.extend(told.filter(runs_on).map(Action::Reload));
-        // What was given up on may be mended by this.
+        // The change may fix the failure, so retry.
         let failed = self.failed.as_ref().map(|failed| &failed.resource);
         if failed.is_some_and(|name| changes.contains_key(name) || !self.resources.contains_key(name)) {
             self.resources.values_mut().for_each(|resource| resource.retries = 0);
@@ -70,11 +71,11 @@ impl Lifecycle {
         true
     }
 
-    /// Its agent has taken this configuration, unless that is an earlier one already.
+    /// Records a successful reload, unless that configuration has been superseded.
     pub(super) fn reloaded(&mut self, name: &ResourceName, kind: &ResourceKind) {
         let Some(wanted) = self.wanted.resources.get(name) else { return };
         if EndPointsFile::of(wanted).is_some() {
-            // Its programs are as they were started.
+            // Only the attributes were reloaded; the programs are unchanged.
             let runs = self.config.resources.get_mut(name);
             return runs.into_iter().for_each(|runs| runs.attributes.clone_from(&wanted.attributes));
         }
@@ -84,17 +85,17 @@ impl Lifecycle {
         }
     }
 
-    /// It has other end points, and can learn of them by a start alone: what depends on it starts anew with it.
+    /// Restarts a listener that cannot reload its new end points, together with its dependants.
     pub(super) fn learns_by_a_start(&mut self, name: &ResourceName) {
         self.restart.extend(self.order.with_dependents(std::slice::from_ref(name)));
     }
 
-    /// It is in the configuration no more, and only stops.
+    /// Whether a resource was removed from the configuration.
     pub(super) fn leaves(&self, name: &ResourceName) -> bool {
         !self.wanted.resources.contains_key(name)
     }
 
-    /// Forgets what is in the configuration no more and has stopped.
+    /// Drops the removed resources that have stopped.
     pub(super) fn forget_what_left(&mut self) {
         let gone: Vec<ResourceName> = self
             .resources
@@ -113,7 +114,7 @@ impl Lifecycle {
         self.order = Order::of(&self.config);
     }
 
-    /// What starts now starts as it is configured now.
+    /// Gives the resources that are about to start their latest configuration.
     pub(super) fn as_configured(&mut self, actions: &[Action]) {
         for action in actions {
             let Action::Start(name) = action else { continue };

@@ -1,4 +1,4 @@
-//! What happens to a group on its owner, and what it does.
+//! The events and actions of the group lifecycle state machine.
 
 use std::collections::BTreeSet;
 
@@ -8,90 +8,84 @@ use crate::{
     registry::state::FailureKind,
 };
 
-/// What happens to a group on its owner.
+/// Input of the state machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// The lease is held and what runs here has been probed (R6): these run.
+    /// The lease is held and the resources have been probed (R6).
     Begin {
-        /// What was found running, and is adopted.
+        /// The resources found running, which are adopted.
         running: BTreeSet<ResourceName>,
     },
-    /// The registry has another configuration of the group.
+    /// The group's configuration has changed.
     Configured(Box<GroupConfig>),
     /// The registry wants the group released.
     Release,
-    /// A start succeeded.
     Started(ResourceName),
-    /// A start failed.
     StartFailed(ResourceName, String),
-    /// A start failed, and would fail again here however often it is tried.
+    /// A start failed, and retrying on this server is useless.
     Unfit(ResourceName, String),
     /// A start failed, and would fail on every server as it is configured.
     Misconfigured(ResourceName, String),
-    /// A stop succeeded.
     Stopped(ResourceName),
-    /// A stop failed.
     StopFailed(ResourceName, String),
-    /// Its agent has taken what is new while it runs: the resource is as this now.
+    /// The agent has reloaded the resource with this configuration.
     Reloaded(ResourceName, Box<ResourceKind>),
-    /// The addresses at which a resource listens that is up are others now.
+    /// The addresses of a running listener have changed.
     OtherAddresses(ResourceName),
-    /// What is new for a resource that is up it learns by a start alone.
+    /// A running resource needs a restart to apply a change.
     LearnsByAStart(ResourceName),
-    /// A resource that was up ended by itself.
+    /// A running resource exited unexpectedly.
     Ended(ResourceName, String),
     /// A check of a resource that is up has answered; the text is its STATE_DETAILS.
     Checked(ResourceName, CheckedState, String),
-    /// Something of the outside that it needs is missing here (a cable, an interface), or, with nothing
-    /// to say, is there again. What is up stays up, and a start goes on once it can.
+    /// An external prerequisite, such as a link or an interface, is missing, or is back (`None`). A running
+    /// resource stays up, and a start continues when it can.
     Missing(ResourceName, Option<String>),
-    /// A monitor whose recovery target is here has found it bad. Said again while it stays bad.
+    /// A monitor whose recovery target is here reports a failure. Repeated while the failure lasts.
     Found {
         /// Which monitor.
         monitor: MonitorName,
-        /// What its recovery mends here; the first one gives the failure its name.
+        /// The resources to recover. The failure is attributed to the first.
         resources: Vec<ResourceName>,
-        /// What it found.
         why: String,
-        /// How often the monitor may have it restarted on one server.
+        /// The monitor's restart limit on one server.
         restarts: u32,
-        /// It is no matter of what runs (a cable): it holds until the monitor says otherwise.
+        /// The failure is independent of the group's resources (a link, for example), and holds until the
+        /// monitor clears it.
         stands: bool,
     },
-    /// What that monitor looks at is well again.
+    /// A monitor's failure has cleared.
     Mended {
         /// Which monitor.
         monitor: MonitorName,
     },
-    /// The registry's counters were reset by an operator: all of them start again.
+    /// An operator has reset the failure counters.
     Reset,
-    /// Time to look for resources that have become steady.
+    /// Runs the timers: retries, deadlines and the reset of counters.
     Tick,
 }
 
-/// What a check said of a resource that is up.
+/// The result of a running resource's check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CheckedState {
-    /// It gives its service.
     Online,
-    /// It runs, but does not give its service. Needs no recovery.
+    /// Running, but not in service. Needs no recovery.
     Intermediate,
-    /// The check could not tell. Needs no recovery.
+    /// The check was inconclusive. Needs no recovery.
     Unknown,
     /// It has failed or ended.
     Failed(String),
 }
 
-/// What a group does.
+/// Output of the state machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Start this resource.
     Start(ResourceName),
     /// Stop this resource; a start that is under way is abandoned.
     Stop(ResourceName),
-    /// Ask the agent of this resource, which is up, whether it takes what is new for it.
+    /// Ask the agent of this running resource to reload its configuration.
     Reload(ResourceName),
-    /// Tell the registry what is seen.
+    /// Report the group's state to the registry.
     Report,
     /// Count a retry in the registry.
     CountRetry(ResourceName, FailureKind),
@@ -99,20 +93,20 @@ pub enum Action {
     CountRestart {
         /// Which monitor.
         monitor: MonitorName,
-        /// The resource that failed by it.
+        /// The resource that the failure is attributed to.
         resource: ResourceName,
     },
-    /// The resource's counters start again, and those of these monitors.
+    /// Reset the counters of this resource and of these monitors.
     Steady {
         /// Which resource.
         resource: ResourceName,
         /// Which monitors.
         monitors: Vec<MonitorName>,
     },
-    /// All tries of this resource were used up, and it has been waited: every server gets its turn again.
+    /// The back-off after the last escalation step is over: restart the escalation, so that every server is
+    /// tried again.
     ClimbAnew(ResourceName),
-    /// Something of the outside that this resource needs is missing here; or, with nothing to say, all of
-    /// it is there.
+    /// Report that an external prerequisite of this resource is missing, or is back (`None`).
     Lacks(ResourceName, Option<String>),
     /// Everything is offline: the group may be released.
     Released,

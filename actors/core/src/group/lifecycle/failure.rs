@@ -1,4 +1,4 @@
-//! The owner's rungs of the ladder: what is tried again here, and what is given up.
+//! The owner's escalation steps: local retries, and giving up.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +15,7 @@ use crate::{
 };
 
 impl Lifecycle {
-    /// A start failed, or what was up has ended.
+    /// Handles a failed start, or the failure of a running resource.
     pub(super) fn start_failed(
         &mut self,
         name: &ResourceName,
@@ -33,7 +33,7 @@ impl Lifecycle {
         let too_often = resource.fails_too_often(config, now);
         let pause = pause::before_retry(resource.retries);
         let retry = local_step(config.on_start_failure.retries, resource.retries) == LocalStep::Retry;
-        // Nobody could start it: more tries would only be the same.
+        // Retrying a misconfigured resource is useless.
         let misconfigured = kind == FailureKind::Misconfigured;
         if misconfigured || too_often || !retry || stuck {
             self.set(name, ResourceState::OnlineFailure, why, now);
@@ -44,7 +44,7 @@ impl Lifecycle {
             resource.counted = true;
             actions.push(Action::CountRetry(name.clone(), kind));
             if kind == FailureKind::Ended && config.kind.is_storage() {
-                // What runs on it stops first, and starts again after it.
+                // Its dependants stop first, and start again after it.
                 resource.set(ResourceState::OnlineFailure, why, now);
                 self.restart.extend(self.order.with_dependents(std::slice::from_ref(name)));
             } else {
@@ -58,7 +58,7 @@ impl Lifecycle {
         }
     }
 
-    /// Another try here would be in vain: the next server's turn.
+    /// Uses up the local retries, so that the failure escalates at once.
     pub(super) fn spend_retries(&mut self, name: &ResourceName) {
         let all = self.config.resources.get(name).map_or(0, |config| config.on_start_failure.retries);
         if let Some(resource) = self.resources.get_mut(name) {
@@ -90,7 +90,7 @@ impl Lifecycle {
         }
     }
 
-    /// What has waited long enough; says whether anything has changed.
+    /// Handles the expired timers. Returns whether anything changed.
     pub(super) fn try_what_is_due(&mut self, now: Timestamp, actions: &mut Vec<Action>) -> bool {
         let is_over = |at: Option<Timestamp>| at.is_some_and(|at| at <= now);
         let mut changed = false;
@@ -105,7 +105,7 @@ impl Lifecycle {
                         actions.push(Action::Start(name));
                     }
                 } else if resource.settles() && is_over(resource.patience) {
-                    let why = format!("{}, and its start_timeout is over", resource.detail);
+                    let why = format!("{}, and its start_timeout has expired", resource.detail);
                     self.start_failed(&name, FailureKind::Start, why, now, actions);
                     changed = true;
                 }
@@ -122,8 +122,8 @@ impl Lifecycle {
         true
     }
 
-    /// Whether the other servers are to try again too. Not while a program of the group runs: that would be
-    /// interrupted on each of them for what fails everywhere.
+    /// Whether the other servers should be tried again too. Not while a program of the group is running: each
+    /// failover would interrupt it for a failure that occurs everywhere.
     fn others_get_their_turn(&self, failed: &FailedResource) -> bool {
         let is_program = |name: &ResourceName| {
             let config = self.config.resources.get(name);
@@ -134,7 +134,8 @@ impl Lifecycle {
             && !self.resources.iter().any(|(name, resource)| resource.may_run() && is_program(name))
     }
 
-    /// What was given up on is tried once more, here and now. What runs is left alone.
+    /// Retries the failed resources now. Running resources are left alone unless they depend on one that
+    /// restarts.
     pub(super) fn try_again(&mut self, now: Timestamp) {
         (self.failed, self.again) = (None, None);
         let mut restart = Vec::new();
@@ -143,7 +144,7 @@ impl Lifecycle {
             let is_disk = config.is_some_and(|config| config.kind.is_storage());
             let up = self.phase == Phase::Up;
             match resource.state {
-                // What may run of it is stopped first; what is being released stops in its turn.
+                // It may still be running, so stop it first. During a release it stops in the normal order.
                 ResourceState::OfflineFailure if up => {
                     resource.stop_retries = 0;
                     resource.set(ResourceState::OnlineFailure, "", now);
@@ -153,7 +154,7 @@ impl Lifecycle {
                     resource.stop_retries = 0;
                     resource.state = ResourceState::Unknown;
                 }
-                // What has its files open on a lost disk stops before that comes back (R34).
+                // Programs with open files on a lost disk stop before the disk comes back (R34).
                 ResourceState::OnlineFailure if up && is_disk => restart.push(name.clone()),
                 ResourceState::OnlineFailure if up => resource.set(ResourceState::Offline, "", now),
                 _ => {}
@@ -162,9 +163,8 @@ impl Lifecycle {
         self.restart.extend(self.order.with_dependents(&restart));
     }
 
-    /// A monitor's finding: a restart while it has some left here, and otherwise the leader's turn.
-    /// While anything that it concerns is on its way it says nothing new. Says whether anything
-    /// has changed.
+    /// Handles a monitor's failure: restarts its targets while restarts remain, then escalates to the leader.
+    /// Ignored while an affected resource is starting or stopping. Returns whether anything changed.
     pub(super) fn found(
         &mut self,
         monitor: &MonitorName,
@@ -201,7 +201,7 @@ impl Lifecycle {
         true
     }
 
-    /// What monitors found while something was on its way, once nothing is any more.
+    /// Handles the monitor failures that were deferred during another operation.
     pub(super) fn found_meanwhile(&mut self, now: Timestamp, actions: &mut Vec<Action>) {
         let waiting = self.monitors.iter().filter_map(|(monitor, findings)| {
             let (why, restarts) = findings.waits.clone()?;
@@ -212,8 +212,7 @@ impl Lifecycle {
         }
     }
 
-    /// What a monitor looks at is well again: what it had given up on runs on as if nothing had
-    /// been. Says whether anything has changed.
+    /// Clears a monitor's failure; the group continues without a restart. Returns whether anything changed.
     pub(super) fn mended(&mut self, monitor: &MonitorName, now: Timestamp) -> bool {
         let Some(counter) = self.monitors.get_mut(monitor) else { return false };
         if counter.bad {
@@ -228,32 +227,32 @@ impl Lifecycle {
         true
     }
 
-    /// A failure of a resource says more than a finding; otherwise the first failure stands.
+    /// Records a failure for the leader. A resource's failure replaces a monitor's; otherwise the first one
+    /// stays.
     fn give_up(&mut self, failed: FailedResource, now: Timestamp) {
         if self.is_stuck() {
             return;
         }
-        // What a monitor finds bad runs, FAILURE_THRESHOLD is there to end all tries, and a mistake in the
-        // configuration does not pass.
+        // No automatic retry for the other kinds: a monitor's target is still running, FAILURE_THRESHOLD is
+        // meant to end all attempts, and a configuration error is not transient.
         let passes = matches!(failed.kind, FailureKind::Start | FailureKind::Ended);
         let resource = self.resources.get_mut(&failed.resource).filter(|_| passes);
         self.again = resource.map(|resource| now + resource.rests());
         self.failed = Some(failed);
     }
 
-    /// Something is given up on, so nothing more is started. A monitor's finding alone leaves what
-    /// runs as it is, and keeps nothing from starting.
+    /// Whether a failure blocks further starts. A monitor's failure does not.
     pub(super) fn is_stuck(&self) -> bool {
         self.failed.as_ref().is_some_and(|failed| failed.kind != FailureKind::Found)
     }
 
-    /// What has run for UPTIME_THRESHOLD has its counters start again: a resource's own, and those
-    /// of a monitor that is well and whose targets have all run that long since it found them bad.
+    /// Resets the counters of resources that have been up for UPTIME_THRESHOLD, and of healthy monitors whose
+    /// targets have all been up that long since the failure.
     pub(super) fn steady(&mut self, now: Timestamp) -> Vec<Action> {
         let threshold =
             |config: Option<&ResourceConfig>| config.map_or_else(Default::default, |c| c.uptime_threshold);
         if self.phase != Phase::Up {
-            return Vec::new(); // what runs is not known yet, or is being stopped
+            return Vec::new(); // not probed yet, or stopping
         }
         let config = &self.config.resources;
         let mut steady = BTreeMap::<ResourceName, Vec<MonitorName>>::new();
@@ -286,13 +285,13 @@ impl Lifecycle {
         steady.into_iter().map(|(resource, monitors)| Action::Steady { resource, monitors }).collect()
     }
 
-    /// All counters start again.
+    /// Resets all counters.
     pub(super) fn reset(&mut self) {
         for resource in self.resources.values_mut() {
             (resource.retries, resource.stop_retries, resource.counted) = (0, 0, false);
             resource.rounds = 0;
             resource.recent.clear();
-            // What waits for its next try has it at the next look.
+            // A pending retry happens at the next tick.
             resource.due = resource.due.map(|_| Timestamp::default());
         }
         for counter in self.monitors.values_mut() {

@@ -1,4 +1,4 @@
-//! One resource on its group's owner.
+//! The state of one resource on its group's owner.
 
 use std::{collections::VecDeque, time::Duration};
 
@@ -9,7 +9,6 @@ use crate::{
     time::Timestamp,
 };
 
-/// One resource on the owner.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Resource {
     pub state: ResourceState,
@@ -17,19 +16,19 @@ pub(super) struct Resource {
     /// Retries used here.
     pub retries: u32,
     pub stop_retries: u32,
-    /// When it came up, or when it left that.
+    /// When it last came up or went down.
     pub since: Timestamp,
-    /// The registry has counters that start again once it is steady.
+    /// The registry has counters to reset once it is stable.
     pub counted: bool,
     /// Its failures here within FAILURE_INTERVAL, oldest first.
     pub recent: VecDeque<Timestamp>,
-    /// It is tried again then.
+    /// The time of its next retry.
     pub due: Option<Timestamp>,
-    /// It was started, and its check has not succeeded yet: that counts from then on.
+    /// The deadline for the first successful check after a start.
     pub patience: Option<Timestamp>,
-    /// How often in a row all its tries were used up.
+    /// How many times in a row its retries were used up.
     pub rounds: u32,
-    /// What it needs of the outside and is missing here.
+    /// The external prerequisite that is missing here.
     pub missing: Option<String>,
 }
 
@@ -50,7 +49,7 @@ impl Resource {
         }
     }
 
-    /// It runs, whatever its check says of its service.
+    /// Whether it is running, even if not in service.
     pub fn is_up(&self) -> bool {
         up(self.state)
     }
@@ -61,29 +60,29 @@ impl Resource {
         self.is_up() || self.settles() || stops
     }
 
-    /// There is something to be stopped of it, or may be.
+    /// Whether it may need a stop.
     pub fn may_stop(&self) -> bool {
         self.may_run() || matches!(self.state, ResourceState::OnlinePending | ResourceState::OnlineFailure)
     }
 
     pub fn set(&mut self, state: ResourceState, detail: impl Into<String>, now: Timestamp) {
-        // A change among the states of what runs is no new beginning.
+        // A change between running states does not reset the uptime.
         if !(up(self.state) && up(state)) {
             self.since = now;
         }
         (self.state, self.detail) = (state, detail.into());
         (self.due, self.patience) = (None, None);
         if !up(state) {
-            self.missing = None; // said again at its next start
+            self.missing = None; // reported again at its next start
         }
     }
 
-    /// It is up, and its check has not succeeded yet.
+    /// Whether it was started and its check has not succeeded yet.
     pub fn settles(&self) -> bool {
         self.state == ResourceState::OnlinePending && self.patience.is_some()
     }
 
-    /// All its tries are used up once more; for how long it is left alone.
+    /// Counts another exhausted round of retries, and returns the back-off.
     pub fn rests(&mut self) -> Duration {
         self.rounds = self.rounds.saturating_add(1);
         self.counted = true;
@@ -95,8 +94,7 @@ impl Resource {
         self.is_up() && now.since(self.since) >= threshold
     }
 
-    /// Notes one failure; says whether that was one too many (FAILURE_THRESHOLD within
-    /// FAILURE_INTERVAL).
+    /// Records a failure. Returns whether FAILURE_THRESHOLD was reached within FAILURE_INTERVAL.
     pub fn fails_too_often(&mut self, config: &ResourceConfig, now: Timestamp) -> bool {
         if config.failure_threshold == 0 || config.failure_interval.is_zero() {
             return false;

@@ -1,4 +1,4 @@
-//! What is started and stopped next.
+//! Chooses the resources to start or stop next, and records the results of starts and checks.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ impl Lifecycle {
         self.phase == Phase::Up && self.resources.get(name).is_some_and(Resource::is_up)
     }
 
-    /// What a check said of what is up; says whether that is new.
+    /// Records the check result of a running resource. Returns whether it changed.
     pub(super) fn checked(
         &mut self,
         name: &ResourceName,
@@ -23,7 +23,7 @@ impl Lifecycle {
             CheckedState::Online => ResourceState::Online,
             CheckedState::Intermediate => ResourceState::Intermediate,
             CheckedState::Unknown => ResourceState::Unknown,
-            CheckedState::Failed(_) => return false, // the ladder's matter
+            CheckedState::Failed(_) => return false, // handled by recovery
         };
         let Some(resource) = self.resources.get_mut(name) else { return false };
         if resource.state == state && resource.detail == detail {
@@ -33,8 +33,8 @@ impl Lifecycle {
         true
     }
 
-    /// What of the outside a resource lacks; says whether that is new. What is up stays up, and what is
-    /// starting goes on once it can: nothing of it is a failure.
+    /// Records a missing external prerequisite. Returns whether it changed. This is not a failure: a running
+    /// resource stays up, and a start continues when it can.
     pub(super) fn misses(&mut self, name: &ResourceName, what: Option<String>) -> bool {
         let Some(resource) = self.resources.get_mut(name) else { return false };
         let concerned = resource.is_up() || resource.state == ResourceState::OnlinePending;
@@ -45,14 +45,14 @@ impl Lifecycle {
         true
     }
 
-    /// The first resource that lacks something, with what that is.
+    /// The first resource with a missing prerequisite, and its description.
     #[must_use]
     pub fn lack(&self) -> Option<(&ResourceName, &String)> {
         let mut lacking = self.resources.iter().filter_map(|(name, r)| Some((name, r.missing.as_ref()?)));
         lacking.next().filter(|_| self.phase == Phase::Up)
     }
 
-    /// Tells what is lacked now, when that is not what was told last.
+    /// Reports the missing prerequisite if it has changed since the last report.
     pub(super) fn tell_lack(&mut self, actions: &mut Vec<Action>) {
         let lack = self.lack().map(|(name, what)| (name.clone(), what.clone()));
         if lack == self.told || self.phase != Phase::Up {
@@ -68,7 +68,8 @@ impl Lifecycle {
         self.told = lack;
     }
 
-    /// The state of what is up and has no check: an address away from home is not in full service.
+    /// The state of a running resource without a check. An address away from its home server is
+    /// `Intermediate`.
     pub(super) fn in_service(&self, name: &ResourceName) -> (ResourceState, String) {
         let extras = self.config.resources.get(name).and_then(|config| config.kind.extras());
         match extras.and_then(|extras| extras.short_of(&self.server)) {
@@ -77,7 +78,8 @@ impl Lifecycle {
         }
     }
 
-    /// It was started. Where a check looks at what goes on running, it is up once that has succeeded.
+    /// Records a successful start. A long-running program with a check is online only after that check
+    /// succeeds.
     pub(super) fn started(&mut self, name: &ResourceName, now: Timestamp) {
         let patience = self.config.resources.get(name).and_then(|config| match &config.kind {
             ResourceKind::Exec(exec) if !exec.wait && exec.check.is_some() => Some(now + exec.start_timeout),
@@ -95,7 +97,8 @@ impl Lifecycle {
         resource.missing = missing;
     }
 
-    /// What a check said of what has been started and was not well yet; says whether that is new.
+    /// Records the check result of a resource that has not passed its first check. Returns whether it
+    /// changed.
     pub(super) fn settling(
         &mut self,
         name: &ResourceName,
@@ -122,8 +125,8 @@ impl Lifecycle {
         news
     }
 
-    /// Disks that are not up, with all that depends on them, where some of that runs: a node
-    /// that starts again finds its programs, but not its devices (R34).
+    /// The disks that are down under running dependants, with those dependants. A restarted node finds its
+    /// programs, but not its devices (R34).
     pub(super) fn on_lost_disks(&self) -> BTreeSet<ResourceName> {
         let is_up = |name: &ResourceName| self.resources.get(name).is_some_and(Resource::is_up);
         let disks = self.config.resources.iter().filter(|(_, resource)| resource.kind.is_storage());
@@ -132,8 +135,8 @@ impl Lifecycle {
         with_users.filter(|all| all.iter().any(is_up)).flatten().collect()
     }
 
-    /// Stops what is to be restarted or has left, in reverse; once all of it is offline, what is still
-    /// configured starts again like anything that is missing.
+    /// Stops the restarting and removed resources in reverse order. Once all are offline, those still
+    /// configured start again in the normal way.
     pub(super) fn restart_next(&mut self, now: Timestamp, actions: &mut Vec<Action>) {
         let ready: Vec<ResourceName> = self
             .restart
@@ -142,7 +145,7 @@ impl Lifecycle {
                 let resource = self.resources.get(*name);
                 let starts = |r: &Resource| r.state == ResourceState::OnlinePending && self.leaves(name);
                 resource.is_some_and(|r| r.is_up() || r.state == ResourceState::OnlineFailure || starts(r))
-                    // What stays up is not asked: an address changes under its programs.
+                    // Do not wait for dependants that stay up: an address changes under its programs.
                     && self.order.needed_by(name).all(|user| {
                         !self.restart.contains(user) || self.is(user, ResourceState::Offline)
                     })
@@ -159,9 +162,9 @@ impl Lifecycle {
         }
     }
 
-    /// Starts whatever has everything it needs, unless a failure was given up on.
+    /// Starts every resource whose dependencies are online, unless a failure blocks it.
     pub(super) fn start_next(&mut self, now: Timestamp, actions: &mut Vec<Action>) {
-        // What is new may be what leaves under another name: one after the other.
+        // An added resource may be a removed one under a new name, so wait for removals first.
         if self.is_stuck() || self.resources.keys().any(|name| self.leaves(name)) {
             return;
         }
@@ -181,8 +184,8 @@ impl Lifecycle {
         }
     }
 
-    /// Stops whatever nothing online needs any more. What failed to start is stopped too: some of
-    /// it may run.
+    /// Stops every resource whose dependants are offline. That includes failed starts, which may have left
+    /// something running.
     pub(super) fn stop_next(&mut self, now: Timestamp, actions: &mut Vec<Action>) {
         let ready: Vec<ResourceName> = self
             .resources

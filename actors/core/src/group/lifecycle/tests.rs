@@ -1,4 +1,4 @@
-//! A group's life as short stories: an event in, the actions out.
+//! Tests of the group lifecycle: events in, actions out.
 
 #![allow(clippy::unwrap_used)]
 

@@ -1,4 +1,4 @@
-//! A database on every server: what is done to it, and who hears of that.
+//! Tests of OCF notifications, with a database instance on every server.
 
 #![allow(clippy::unwrap_used)]
 

@@ -1,4 +1,4 @@
-//! A router that does not answer: whose fault it is, told to the real registry. kiki runs `web`.
+//! Tests of the cross-check with an unreachable router, against the real registry. kiki runs `web`.
 
 use std::time::Duration;
 

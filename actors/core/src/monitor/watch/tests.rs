@@ -1,4 +1,5 @@
-//! A monitor's life: as stories, as the table of all transitions, and as every short script.
+//! Tests of the monitor state machine: scenarios, the table of all transitions, and all short event
+//! sequences.
 
 use std::collections::BTreeMap;
 
@@ -143,13 +144,13 @@ fn who_is_asked_looks_at_once_and_says_anew_how_it_is() {
             (30, Event::Tick, "Unknown, look", None),
             (30, GOOD, "Normal, mended", Some(35)),
             (31, asked(&["kiki"]), "look", None),
-            (32, GOOD, "Normal (well here, and not on kiki)", Some(37)),
+            (32, GOOD, "Normal (healthy here, but not on kiki)", Some(37)),
             (33, asked(&["kiki"]), "", Some(37)),
             (37, Event::Tick, "look", None),
             // What began before somebody asked says nothing to them.
             (38, asked(&["kiki", "momo"]), "", None),
             (39, GOOD, "look", None),
-            (40, GOOD, "Normal (well here, and not on kiki, momo)", Some(45)),
+            (40, GOOD, "Normal (healthy here, but not on kiki, momo)", Some(45)),
             (41, asked(&[]), "Normal", Some(45)),
             // Whoever waits for an answer is not left waiting between two tries.
             (42, asked(&["kiki"]), "look", None),
@@ -167,7 +168,7 @@ fn who_is_asked_looks_although_its_target_is_elsewhere() {
         &[
             (0, Event::TargetOnline(false), "Unused (its target is not online here)", None),
             (50, Event::Asked([ServerName::from("kiki")].into()), "Unknown, look", None),
-            (51, GOOD, "Normal (well here, and not on kiki), mended", Some(56)),
+            (51, GOOD, "Normal (healthy here, but not on kiki), mended", Some(56)),
             (52, Event::Asked(BTreeSet::new()), "Unused (its target is not online here)", None),
         ],
     );
@@ -295,7 +296,7 @@ fn a_late_look_is_no_finding_and_is_said_when_the_next_is_late_too() {
             (5, Event::Tick, "look", None),
             (6, late(), "", Some(7)),
             (7, Event::Tick, "look", None),
-            (7, late(), "Unknown (nobody could look: it ended)", Some(8)),
+            (7, late(), "Unknown (the probe could not run: it ended)", Some(8)),
             (8, Event::Tick, "look", None),
             (8, GOOD, "Normal, mended", Some(13)),
             (13, Event::Tick, "look", None),

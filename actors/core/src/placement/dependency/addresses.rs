@@ -1,4 +1,4 @@
-//! Which addresses a unit can be reached at: its programs are told at their start.
+//! The addresses at which a unit is reachable. Its programs get them when they start.
 
 use std::{collections::BTreeSet, net::IpAddr};
 
@@ -9,14 +9,14 @@ use crate::{
     registry::State,
 };
 
-/// The floating addresses of a unit on a server and of what it must share the server with, the nearest first;
-/// then the server's own addresses on the same networks.
+/// The floating IP addresses of a unit and of its local hard dependencies on a server, nearest first; then
+/// the server's own addresses on the same networks.
 #[must_use]
 pub fn addresses_of(state: &State, unit: &GroupName, server: &ServerName) -> Vec<IpAddr> {
     let entry = state.groups.get(unit).and_then(|entry| entry.config.as_ref());
     let Some(config) = entry.map(|entry| &entry.value) else { return Vec::new() };
     let needs = config.start.iter().any(|one| matches!(one.kind, StartKind::Hard { global: false, .. }));
-    // Owners ask at every start and stop, and most units need nobody.
+    // This runs at every start and stop, and most units have no dependencies.
     let all = if needs { near(state, unit, server) } else { vec![config] };
     let floating = all.into_iter().flat_map(|config| config.addresses_on(server));
     let mut found: Vec<IpAddr> = floating.map(|(_, address)| address).collect();
@@ -30,7 +30,7 @@ pub fn addresses_of(state: &State, unit: &GroupName, server: &ServerName) -> Vec
     found
 }
 
-/// A unit, then what it must share a server with and is there, in however many steps.
+/// A unit, followed by its transitive local hard dependencies that are up on the server.
 fn near<'a>(state: &'a State, unit: &GroupName, server: &ServerName) -> Vec<&'a GroupConfig> {
     let snapshot = Snapshot::new(state);
     let mut near: Vec<UnitId> = snapshot.unit(unit).into_iter().collect();
@@ -42,7 +42,7 @@ fn near<'a>(state: &'a State, unit: &GroupName, server: &ServerName) -> Vec<&'a 
             let StartKind::Hard { global: false, .. } = kind else { continue };
             let members = at.and_then(|at| snapshot.targets[*target].at.get(&at));
             for member in members.into_iter().flatten() {
-                // An address that is here for another server is not the one that is meant.
+                // Skip an address that has only failed over to this server (`Intermediate`).
                 if !near.contains(&member.unit) && member.standing.is_up(false) {
                     near.push(member.unit);
                 }

@@ -1,5 +1,5 @@
-//! Start dependencies: what has to be up before a unit starts, what is started for it, and what
-//! brings it back.
+//! Start dependencies: which units must be up before a unit starts, which are started for it, and which pull
+//! it up again.
 
 use crate::{
     config::{Automatic, GroupConfig, Named, StartKind},
@@ -13,32 +13,31 @@ use crate::{
     registry::state::{StartEvent, Target, Vacate},
 };
 
-/// Why a vacant unit does not start by itself, whatever others do.
+/// Why an unowned unit does not start automatically, regardless of other units.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::placement) enum Closed {
-    /// Nothing may start it.
     Disabled,
-    /// It is not wanted.
+    /// Its desired state is offline.
     Offline,
     /// It failed or lost its server, and only an operator starts it again.
     Manual,
-    /// It stopped with what it depends on, and nothing has brought it back.
-    Stopped { on: GroupName },
+    /// It stopped with a dependency, and nothing has pulled it up since.
+    Stopped {
+        on: GroupName,
+    },
 }
 
-/// For each unit, the servers on which it runs or may come up by itself, and in which order to look
-/// at units.
+/// For each unit, the servers on which it runs or may start automatically; and the order of evaluation.
 #[derive(Debug)]
 pub(in crate::placement) struct Reach {
-    /// What others need before them.
+    /// Dependencies first.
     pub(in crate::placement) order: Vec<UnitId>,
-    /// Units that wait for one another in a circle have the same number.
+    /// Units in the same dependency cycle have the same number.
     circle: Vec<usize>,
     servers: Vec<Vec<ServerId>>,
 }
 
 impl Reach {
-    /// Looks at all units, those that others need first.
     pub(in crate::placement) fn new(board: &Board<'_>) -> Self {
         let count = board.snapshot.units.len();
         let vacant: Vec<UnitId> = (0..count).filter(|unit| board.vacant(*unit)).collect();
@@ -60,11 +59,11 @@ impl Reach {
         Self { order, ..reach }
     }
 
-    /// Where a unit runs, or may come up without anybody's help.
+    /// The servers on which a unit runs or may start automatically.
     fn of(&self, board: &Board<'_>, unit: UnitId) -> Vec<ServerId> {
         let snapshot = &board.snapshot.units[unit];
         if board.snapshot.units[unit].serves.is_empty() {
-            return Vec::new(); // nobody asks
+            return Vec::new(); // no unit depends on it
         }
         let Some(config) = snapshot.config else { return Vec::new() };
         if let Some(owner) = snapshot.owner
@@ -88,7 +87,7 @@ impl Reach {
         servers.filter(|server| self.may_hold(board, unit, *server)).collect()
     }
 
-    /// Whether everything that the unit must have there is up or may come up.
+    /// Whether every hard dependency of the unit is up, or may come up, for this server.
     pub(in crate::placement) fn may_hold(&self, board: &Board<'_>, unit: UnitId, server: ServerId) -> bool {
         board.hard(unit).all(|(target, intermediate, global)| {
             let on = (!global).then_some(server);
@@ -111,8 +110,8 @@ impl Reach {
             .any(|member| self.servers.get(member.unit).is_some_and(|reach| reach.iter().any(|s| on(*s))))
     }
 
-    /// Whether a unit should wait for a member of a target that is about to be up. In a circle
-    /// nobody waits.
+    /// Whether a unit should wait for a member of a target that is about to be up. Units in a cycle do not
+    /// wait for each other.
     fn awaits(&self, board: &Board<'_>, target: TargetId, unit: UnitId) -> bool {
         board.snapshot.targets[target].members.iter().any(|member| {
             member.unit != unit
@@ -123,7 +122,7 @@ impl Reach {
     }
 }
 
-/// Units, then targets: whether they are vacant, or vacant ones ask for them, in however many steps.
+/// For units, then targets: whether each is unowned, or a transitive dependency of an unowned unit.
 fn matters(board: &Board<'_>, vacant: &[UnitId]) -> Vec<bool> {
     let (units, targets) = (&board.snapshot.units, &board.snapshot.targets);
     let mut matters = vec![false; units.len() + targets.len()];
@@ -141,7 +140,8 @@ fn matters(board: &Board<'_>, vacant: &[UnitId]) -> Vec<bool> {
     matters
 }
 
-/// Units, then targets: a unit leads to what it names, a target to its members.
+/// The dependency graph, units first, then targets. Edges lead from a unit to its targets, and from a target
+/// to its members.
 fn graph(board: &Board<'_>, matters: &[bool], counts: impl Fn(&StartKind) -> bool) -> Vec<Vec<usize>> {
     let count = board.snapshot.units.len();
     let units = board.snapshot.units.iter().enumerate().map(|(id, unit)| {
@@ -155,7 +155,7 @@ fn graph(board: &Board<'_>, matters: &[bool], counts: impl Fn(&StartKind) -> boo
     units.chain(targets).collect()
 }
 
-/// Another unit that should be started, because one needs it.
+/// A unit that has to be started as a dependency of another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::placement) struct Needed {
     /// Which.
@@ -165,7 +165,6 @@ pub(in crate::placement) struct Needed {
 }
 
 impl Board<'_> {
-    /// Why a vacant unit does not start by itself.
     pub(in crate::placement) fn closed(&self, unit: UnitId, config: &GroupConfig) -> Option<Closed> {
         let entry = self.snapshot.units[unit].entry;
         if !config.enabled {
@@ -186,15 +185,15 @@ impl Board<'_> {
         }
     }
 
-    /// Whether a unit seeks a server, or will in a moment.
+    /// Whether a unit needs a server, now or after its release.
     pub(in crate::placement) fn seeks(&self, unit: UnitId) -> bool {
         let of = &self.snapshot.units[unit];
         let enabled = of.config.is_some_and(|config| config.enabled);
         enabled && of.entry.target.value == Target::Online && (self.vacant(unit) || self.leaves(unit))
     }
 
-    /// The members whose start brings a vacant unit back, each with the server that it must run on
-    /// (`None`: any). Empty when there are none.
+    /// The members that pull up an unowned unit, each with the server that the unit must then run on (`None`:
+    /// any).
     pub(in crate::placement) fn pulled_up(&self, unit: UnitId) -> Vec<(UnitId, Option<ServerId>)> {
         let since = self.down_since(unit);
         let offline = self.snapshot.units[unit].entry.target.value == Target::Offline;
@@ -216,8 +215,8 @@ impl Board<'_> {
         pulled
     }
 
-    /// The change after which the start of something else brings a vacant unit back. One that stopped
-    /// with another counts from that one's fall, which may be long before its own last stop ended.
+    /// The revision after which another unit's start pulls up an unowned unit. For a unit that stopped with a
+    /// dependency this is when the dependency went down, which may be long before its own stop ended.
     fn down_since(&self, unit: UnitId) -> Revision {
         let entry = self.snapshot.units[unit].entry;
         if entry.target.value == Target::Offline {
@@ -237,7 +236,7 @@ impl Board<'_> {
         }
     }
 
-    /// The change with which somebody asked for a unit to run.
+    /// The revision at which a unit's start was requested.
     pub(in crate::placement) fn asked(&self, unit: UnitId) -> Revision {
         let entry = self.snapshot.units[unit].entry;
         let asked = matches!(
@@ -252,7 +251,7 @@ impl Board<'_> {
         if asked { entry.target.modified.max(entry.ownership.modified) } else { entry.target.modified }
     }
 
-    /// Whether a unit sleeps and may be woken by one that was asked for at this change.
+    /// Whether a stopped unit may be started for a dependant whose start was requested at revision `asked`.
     fn can_be_woken(&self, unit: UnitId, asked: Revision) -> bool {
         let of = &self.snapshot.units[unit];
         let Some(config) = of.config.filter(|_| self.vacant(unit)) else { return false };
@@ -263,7 +262,7 @@ impl Board<'_> {
         }
     }
 
-    /// The first sleeping member that could run on one of these servers, the earlier the better.
+    /// The first stopped member that could run on one of these servers, preferring earlier servers.
     fn sleeper(&self, target: TargetId, unit: UnitId, servers: &[ServerId]) -> Option<(UnitId, ServerId)> {
         let asked = self.asked(unit);
         let members = &self.snapshot.targets[target].members;
@@ -284,8 +283,8 @@ impl Board<'_> {
         (0..self.snapshot.servers.len()).collect()
     }
 
-    /// What has to be started for the hard dependencies of a unit, which do not hold on any of these
-    /// servers, best first; and what it waits for. Nothing is started that would not be enough.
+    /// For a unit whose hard dependencies hold on none of these servers (best first): the units to start, and
+    /// the dependency that it waits for. Starts nothing unless that satisfies all of them.
     pub(in crate::placement) fn wake_for_hard(
         &self,
         unit: UnitId,
@@ -296,7 +295,7 @@ impl Board<'_> {
         for server in servers {
             let Some(found) = self.missing(unit, *server, reach) else { continue };
             if found.0.is_empty() {
-                return found; // everything is on its way
+                return found; // every dependency is already starting
             }
             best.get_or_insert(found);
         }
@@ -311,8 +310,8 @@ impl Board<'_> {
         })
     }
 
-    /// What would have to be started so that a unit can run on a server, and the first thing that it
-    /// waits for; `None` when that is not to be had.
+    /// The units to start so that a unit can run on a server, and the first dependency that it waits for;
+    /// `None` if its dependencies cannot be satisfied there.
     fn missing(&self, unit: UnitId, server: ServerId, reach: &Reach) -> Option<(Vec<Needed>, Option<Named>)> {
         let (mut needed, mut waits) = (Vec::new(), None);
         for (target, intermediate, global) in self.hard(unit) {
@@ -338,8 +337,8 @@ impl Board<'_> {
         vacated.to.as_ref().and_then(|to| self.snapshot.server(to))
     }
 
-    /// What has to be started for the weak dependencies of a unit that goes to the first of these
-    /// servers; or what it waits for.
+    /// For a unit that goes to the first of these servers: the units to start for its weak dependencies, and
+    /// the dependency that it waits for.
     pub(in crate::placement) fn wake_for_weak(
         &self,
         unit: UnitId,

@@ -1,4 +1,4 @@
-//! Stop dependencies: when what a unit relies on stops, the unit stops, and it stops first.
+//! Stop dependencies: a unit stops when its dependency stops, and before it.
 
 use std::collections::BTreeSet;
 
@@ -16,18 +16,18 @@ use crate::{
     },
 };
 
-/// A unit has lost what it relies on.
+/// A unit's stop dependency is down or stopping.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::placement) struct Lost {
-    /// Whose member that was.
+    /// The unit that provided the dependency.
     pub(in crate::placement) on: UnitId,
-    /// Where the unit goes with it, and why, when it can follow.
+    /// The destination and reason, if the unit can follow its dependency.
     pub(in crate::placement) follows: Option<(ServerName, Reason)>,
 }
 
 impl Board<'_> {
-    /// What a running unit has lost, if anything. `only_leaving` looks at nothing but units that are
-    /// being released.
+    /// The stop dependency that a running unit has lost, if any. With `only_leaving`, only units that are
+    /// being released count.
     pub(in crate::placement) fn lost(&self, unit: UnitId, only_leaving: bool) -> Option<Lost> {
         let of = &self.snapshot.units[unit];
         let owner = of.owner?;
@@ -40,7 +40,7 @@ impl Board<'_> {
             if leaving.is_some() || only_leaving || dependency.shutdown {
                 return leaving;
             }
-            // What was not up while the unit ran is nothing that it relied on.
+            // A dependency that was never up while the unit ran is not a loss.
             let fall = self.snapshot.targets[*target].last_fall(unit, scope, dependency.intermediate);
             fall.filter(|(at, _)| *at > of.entry.ownership.modified).map(|(_, on)| on)
         })?;
@@ -48,8 +48,8 @@ impl Board<'_> {
         Some(Lost { on, follows: follows.or_else(|| self.elsewhere(unit, on)) })
     }
 
-    /// The last member of a target that is up again, and was down between two looks after the unit had come up:
-    /// that was a loss all the same.
+    /// The member of a target that went down and came back between two placement rounds, after the unit had
+    /// come up. That still counts as a loss.
     fn fell_meanwhile(&self, unit: UnitId, target: TargetId, dependency: &StopDependency) -> Option<UnitId> {
         let of = &self.snapshot.units[unit];
         if dependency.shutdown {
@@ -61,8 +61,9 @@ impl Board<'_> {
         (fell > self.looked_at(unit)? && up.all(|member| member.rose > fell)).then_some(on)
     }
 
-    /// The change since which a unit has been up all the time, under the same rules, and looked at by the same
-    /// servers; `None` where it has not. What happened before that was seen, or was left as it was on purpose.
+    /// The revision since which a unit has been up without interruption, with the same configuration, cluster
+    /// mode and node incarnations; `None` if it is not up. Earlier failures were handled, or ignored on
+    /// purpose.
     fn looked_at(&self, unit: UnitId) -> Option<Revision> {
         let (state, entry) = (self.snapshot.state, self.snapshot.units[unit].entry);
         let facts = || entry.facts.values().map(|facts| &facts.value);
@@ -76,8 +77,8 @@ impl Board<'_> {
         rules.into_iter().flatten().chain(servers).chain([rose, entry.ownership.modified]).max()
     }
 
-    /// The best other server for a unit that has lost an instance which this server alone can have: it does
-    /// not wait for that where another one is up. What was stopped on purpose is waited for.
+    /// The best other server for a unit whose dependency, an instance bound to this server, has failed. If
+    /// the instance was stopped deliberately, the unit waits for it instead.
     fn elsewhere(&self, unit: UnitId, on: UnitId) -> Option<(ServerName, Reason)> {
         let of = &self.snapshot.units[unit];
         let instance = |unit: UnitId| self.snapshot.units[unit].config?.instance.as_ref();
@@ -94,7 +95,7 @@ impl Board<'_> {
         Some((self.snapshot.servers[best].name.clone(), Reason::DependencyStopped { on }))
     }
 
-    /// Whether a unit is not up because something has failed, itself or what it depends on, and nobody stopped it.
+    /// Whether a unit is down because it or a dependency failed, rather than because it was stopped.
     fn has_failed(&self, unit: UnitId) -> bool {
         let mut unit = unit;
         for _ in 0..self.snapshot.units.len() {
@@ -107,11 +108,10 @@ impl Board<'_> {
                 Some(_) => return false,
             }
         }
-        false // a circle
+        false // a cycle
     }
 
-    /// What a vacant unit stops with that is only up in units that are being released, were the unit
-    /// on this server.
+    /// A stop dependency of an unowned unit that, on this server, only units being released would satisfy.
     pub(in crate::placement) fn stopping(&self, unit: UnitId, server: ServerId) -> Option<TargetId> {
         let stop = self.snapshot.units[unit].stop.iter();
         let mut stopping = stop.filter(|(target, dependency)| {
@@ -151,7 +151,7 @@ impl Board<'_> {
             || presence.is_some_and(|presence| presence.mode != ServerMode::Active)
     }
 
-    /// Where a unit is being moved to, other than after a failure of its own, and why.
+    /// The destination and reason of a unit that is being moved, other than after its own failure.
     fn destination(&self, unit: UnitId) -> Option<(ServerName, Reason)> {
         let vacated = self.snapshot.units[unit].entry.ownership.value.vacated.as_ref();
         let vacated = vacated.map(|vacated| (vacated.to.clone(), vacated.reason.clone()));
@@ -167,8 +167,8 @@ impl Board<'_> {
         Some((to.filter(|_| moved)?, reason))
     }
 
-    /// Whether a unit goes along with `on` to another server, and could run there: it must share its server,
-    /// or has to leave the same one because that is on standby.
+    /// Whether a unit follows `on` to another server and is eligible there. It follows if it must share a
+    /// server with `on`, or if both leave the same server because of standby.
     fn can_follow(&self, unit: UnitId, on: UnitId, to: &ServerName, reason: &Reason) -> bool {
         let Some(server) = self.snapshot.server(to) else { return false };
         let leaves_too = matches!(reason, Reason::ServerOnStandby { .. })
@@ -182,7 +182,7 @@ impl Board<'_> {
             && self.allows(unit, server).is_ok()
     }
 
-    /// The owned units that rely on `unit` and on nothing else that stays.
+    /// The owned units with a stop dependency that only `unit` satisfies.
     pub(in crate::placement) fn rely_on(&self, unit: UnitId) -> impl Iterator<Item = UnitId> {
         let served = self.snapshot.units[unit].serves.iter();
         let stops = served.flat_map(|target| self.snapshot.targets[*target].stops.iter().copied());
@@ -206,8 +206,8 @@ impl Board<'_> {
         })
     }
 
-    /// Whether `unit` itself stops, in however many steps, when `other` does: in a circle nobody
-    /// waits for anybody.
+    /// Whether `unit` has a transitive stop dependency on `other`. Units in a cycle do not wait for each
+    /// other.
     fn stops_with(&self, unit: UnitId, other: UnitId) -> bool {
         let mut seen = BTreeSet::from([unit]);
         let mut left = vec![unit];
@@ -227,8 +227,8 @@ impl Board<'_> {
     }
 }
 
-/// The units that must be released before `unit` may obey its own release: they rely on it, and on
-/// nothing else that stays.
+/// The units that must be released before `unit` may stop: only `unit` satisfies one of their stop
+/// dependencies.
 #[must_use]
 pub fn waits_for(state: &State, unit: &GroupName) -> Vec<GroupName> {
     if !has_stop_dependencies(state) {
@@ -248,8 +248,7 @@ pub fn stopped_by(state: &State, unit: &GroupName) -> Vec<GroupName> {
     stopped(state, unit, &(None, reason))
 }
 
-/// The running units that moving `unit` to another server would stop: those that rely on it and
-/// cannot follow it there.
+/// The running units that moving `unit` would stop: they depend on it and cannot follow it.
 #[must_use]
 pub fn stopped_by_move(state: &State, unit: &GroupName, to: &ServerName) -> Vec<GroupName> {
     let reason = Reason::OperatorMoved { by: String::new() };
@@ -286,7 +285,7 @@ fn stopped(state: &State, unit: &GroupName, leaves: &(Option<ServerName>, Reason
     stopped.into_iter().map(|id| board.snapshot.units[id].name.clone()).collect()
 }
 
-/// Owners ask at every change of the registry; most clusters have no stop dependencies at all.
+/// A fast path: owners call this at every registry change, and most clusters have no stop dependencies.
 fn has_stop_dependencies(state: &State) -> bool {
     state.groups.values().any(|g| g.config.as_ref().is_some_and(|config| !config.value.stop.is_empty()))
 }

@@ -1,4 +1,4 @@
-//! What clients of a group would see: how long it is away, and in which parts.
+//! The outage of a group in a forecast, divided into stop, wait and start.
 
 use std::collections::BTreeSet;
 
@@ -17,35 +17,32 @@ use crate::{
 pub struct Interruption {
     /// Which group.
     pub group: GroupName,
-    /// Where it ran; `None` when it did not.
+    /// Its server before; `None` if it was not running.
     pub from: Option<ServerName>,
-    /// Where it runs when all is over; `None` when it does not.
+    /// Its server at the end; `None` if it is not running.
     pub to: Option<ServerName>,
-    /// Milliseconds for its stop.
     pub stop_ms: u64,
-    /// Milliseconds in which nobody runs it: the takeover wait, or others that come first.
+    /// The time without an owner: the takeover wait, or waiting for dependencies.
     pub wait_ms: u64,
-    /// Milliseconds for its start.
     pub start_ms: u64,
-    /// Resources whose starts or stops were never measured: it takes longer by theirs.
+    /// Resources whose start or stop time was never measured, and is missing from the total.
     pub unknown: BTreeSet<ResourceName>,
 }
 
 impl Interruption {
-    /// The whole, as far as it is known; `None` when it does not end.
+    /// The known duration of the outage; `None` if the group stays down.
     #[must_use]
     pub fn total_ms(&self) -> Option<u64> {
         self.to.as_ref().map(|_| self.stop_ms + self.wait_ms + self.start_ms)
     }
 
-    /// It ran before, so clients notice.
+    /// Whether the group was running before, so that clients notice.
     #[must_use]
     pub fn interrupts(&self) -> bool {
         self.from.is_some()
     }
 }
 
-/// Where a group stands between two owners.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Phase {
     Up,
@@ -54,7 +51,7 @@ pub(super) enum Phase {
     Starting,
 }
 
-/// Where a group stands, when the servers in `silent` do nothing any more.
+/// A group's phase, given that the servers in `silent` are lost.
 pub(super) fn phase(group: &GroupName, state: &State, silent: &BTreeSet<ServerName>) -> Option<Phase> {
     let entry = state.groups.get(group)?;
     let ownership = &entry.ownership.value;
@@ -63,7 +60,7 @@ pub(super) fn phase(group: &GroupName, state: &State, silent: &BTreeSet<ServerNa
     };
     let lack = state.lacking.get(group).filter(|lack| lack.value.epoch == ownership.epoch);
     if lack.is_some() {
-        // All of it may run, and nobody reaches it.
+        // Its resources may all be running, but clients cannot reach them.
         return Some(if ownership.release.is_some() { Phase::Stopping } else { Phase::Waiting });
     }
     let report = entry.report.as_ref().map(|report| &report.value);
@@ -75,7 +72,7 @@ pub(super) fn phase(group: &GroupName, state: &State, silent: &BTreeSet<ServerNa
     })
 }
 
-/// The clock of one group.
+/// Accumulates the time that one group spends in each phase.
 #[derive(Clone, Debug)]
 pub(super) struct Outage {
     from: Option<ServerName>,
@@ -89,7 +86,6 @@ pub(super) struct Outage {
 }
 
 impl Outage {
-    /// Begins to look at a group.
     pub(super) fn new(group: &GroupName, state: &State, silent: &BTreeSet<ServerName>) -> Option<Self> {
         let phase = phase(group, state, silent)?;
         let owner = state.groups.get(group)?.ownership.value.owner.clone();
@@ -97,7 +93,6 @@ impl Outage {
         Some(Self { from, phase, since: 0, stop: 0, wait: 0, start: 0, unknown, changed: false })
     }
 
-    /// The group stands like this from now on.
     pub(super) fn enter(&mut self, phase: Phase, now: u64) {
         if phase == self.phase {
             return;
@@ -112,12 +107,10 @@ impl Outage {
         (self.phase, self.since, self.changed) = (phase, now, true);
     }
 
-    /// A start or stop in it was never measured.
     pub(super) fn not_measured(&mut self, resource: &ResourceName) {
         self.unknown.insert(resource.clone());
     }
 
-    /// It does not run now.
     pub(super) fn is_down(&self) -> bool {
         self.phase != Phase::Up
     }

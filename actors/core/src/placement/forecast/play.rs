@@ -1,4 +1,4 @@
-//! The copy of the registry in which a forecast happens, its clock, and its owners.
+//! The simulation behind a forecast: a copy of the registry, a virtual clock and simulated owners.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -31,14 +31,14 @@ use crate::{
 mod cable;
 mod supposed;
 
-/// Rounds of deciding after which a forecast gives up.
+/// The limit of placement rounds in one forecast.
 const ROUNDS: u32 = 3000;
-/// From so many groups on, what ends within [`BLUR`] of another is looked at together with it.
+/// Above this many groups, events within [`BLUR`] of each other are handled in one round.
 const MANY: usize = 300;
 /// Milliseconds.
 const BLUR: u64 = 250;
 
-/// What is to come at a time.
+/// A scheduled event.
 enum Due {
     Gone(ServerName),
     Ends {
@@ -47,7 +47,7 @@ enum Due {
         resource: ResourceName,
         start: bool,
     },
-    /// The other servers have looked whether they would lack what its owner lacks.
+    /// The other servers have checked for the prerequisite that the owner lacks.
     Looked {
         group: GroupName,
         epoch: Epoch,
@@ -55,7 +55,7 @@ enum Due {
     },
 }
 
-/// A group on its owner: the owner's own machine.
+/// A group on its owner, driven by the real lifecycle state machine.
 struct Owner {
     epoch: Epoch,
     server: ServerName,
@@ -69,18 +69,18 @@ pub(super) struct Play<'a> {
     state: State,
     fit: BTreeSet<ServerName>,
     silent: BTreeSet<ServerName>,
-    /// Cables that are cut.
+    /// Links that are down.
     dark: BTreeSet<(ServerName, NetworkName)>,
     base: WallTime,
     now: u64,
     agenda: BTreeMap<(u64, u64), Due>,
     sequence: u64,
     owners: BTreeMap<GroupName, Owner>,
-    /// Groups whose owners have something to look at.
+    /// Groups with changes that their owners have not handled yet.
     touched: BTreeSet<GroupName>,
-    /// Groups that may not obey their release yet.
+    /// Released groups that wait for their dependants to stop.
     held: BTreeSet<GroupName>,
-    /// Some unit has a stop dependency: only then the order of stops has to be asked for.
+    /// Whether any unit has a stop dependency. If none has, stops need no ordering.
     stops: bool,
     steps: Vec<Step>,
     outages: BTreeMap<GroupName, Outage>,
@@ -135,7 +135,7 @@ impl<'a> Play<'a> {
     fn quorum(&self) -> Option<Ended> {
         let voting = self.picture.voting();
         let lives = |server: &&ServerName| {
-            // A witness is not up or down to the registry: one that nobody supposes lost is there.
+            // The registry does not track witnesses: assume that one is up unless the forecast loses it.
             let entry = self.state.servers.get(*server);
             let witness = entry.is_some_and(|entry| !entry.config.value.role.runs_groups());
             let up = witness || self.state.presence(server).is_some_and(|p| p.up);
@@ -143,7 +143,7 @@ impl<'a> Play<'a> {
         };
         let count = |n: usize| u32::try_from(n).unwrap_or(u32::MAX);
         let (voters, left) = (count(voting.len()), count(voting.iter().filter(lives).count()));
-        // Of two voters, the one that is left asks the tie-break, which answers unless the picture says otherwise.
+        // The survivor of two voters wins the tie-break, unless `no_tie_break` is set.
         let settings = self.state.settings.as_ref().map(|settings| &settings.value);
         let tie_break = settings.is_some_and(|settings| settings.votes.tie_break != TieBreak::None)
             && !self.picture.no_tie_break;
@@ -188,9 +188,9 @@ impl<'a> Play<'a> {
         Ended::Unfinished { rounds: ROUNDS }
     }
 
-    /// One round of the leader. Whether anything was accepted, and the last refusal otherwise.
+    /// Runs one placement round. Returns whether any decision was accepted, and the last refusal.
     fn decide(&mut self) -> (bool, Option<Refusal>) {
-        // A cold start waits for home servers; a forecast is about a cluster that is under way.
+        // Skip the cold-start wait for home servers: a forecast is about a running cluster.
         let since_start = Duration::MAX;
         let decisions = decide(&Input { state: &self.state, fit: &self.fit, since_start });
         let Some(leader) = self.fit.iter().next().cloned() else { return (false, None) };
@@ -207,7 +207,8 @@ impl<'a> Play<'a> {
                         self.steps.insert(at, Step { after_ms: self.now, what, reason: Some(reason) });
                     }
                     if let Some(server) = resets {
-                        // It stops nothing first. One that is lost already cannot be lost again.
+                        // A reset stops nothing first. The error for a server that is already lost is
+                        // ignored.
                         let _ = self.lose(&server);
                     }
                 }
@@ -244,7 +245,7 @@ impl<'a> Play<'a> {
         })
     }
 
-    /// Servers that were told to stop and own nothing any more stop.
+    /// Stops a server that is shutting down and owns no more groups.
     fn servers_end(&mut self) -> bool {
         let ends = |name: &&ServerName| {
             let leaving = self.state.presence(name).is_some_and(|p| p.up && p.mode != ServerMode::Active);
@@ -260,7 +261,7 @@ impl<'a> Play<'a> {
         done.is_ok()
     }
 
-    /// Goes on to the next time at which something ends.
+    /// Advances the clock to the next scheduled event.
     fn next(&mut self) -> bool {
         let Some((&(at, _), _)) = self.agenda.first_key_value() else { return false };
         let until = if self.state.groups.len() > MANY { at + BLUR } else { at };
@@ -275,7 +276,7 @@ impl<'a> Play<'a> {
                     }
                     if start {
                         self.tell(&group, Event::Started(resource.clone()));
-                        // Where a check says when it is up, that was part of what it took last time.
+                        // The measured start time includes the wait for the first successful check.
                         self.tell(&group, Event::Checked(resource, CheckedState::Online, String::new()));
                     } else {
                         self.tell(&group, Event::Stopped(resource));
@@ -290,7 +291,7 @@ impl<'a> Play<'a> {
     fn gone(&mut self, server: &ServerName) {
         let Some(presence) = self.state.presence(server) else { return };
         let (name, incarnation) = (server.clone(), presence.incarnation);
-        // One with fencing devices is fenced; what would follow is the same (R36).
+        // A server with fencing devices is fenced, with the same consequences (R36).
         let levels = self.state.servers.get(server).map(|entry| &entry.config.value.fencing);
         let command = match levels.and_then(|levels| levels.first()) {
             Some(by) => Command::ServerFenced { server: name, incarnation, by: by.clone() },
@@ -299,13 +300,13 @@ impl<'a> Play<'a> {
         let silent = Duration::from_millis(self.now);
         let Some(leader) = self.fit.iter().next().cloned() else { return };
         self.say(What::Gone { server: server.clone() }, None);
-        // A server that has left in the meantime is not gone once more: refused, rightly.
+        // Refused, correctly, if the server has left in the meantime.
         let _ = self.apply(Author::Leader(leader), Some(Reason::LeaseRanOut { silent }), Vec::new(), command);
     }
 
     // --- owners -----------------------------------------------------------------------------------
 
-    /// Lets every owner look at what has changed for its groups.
+    /// Lets every owner handle the changes to its groups.
     fn look(&mut self) {
         let mut groups = mem::take(&mut self.touched);
         groups.append(&mut self.held);
@@ -339,14 +340,14 @@ impl<'a> Play<'a> {
         let settled = report.is_some_and(|r| r.state == GroupState::Online || r.failed.is_some());
         if !self.owners.contains_key(group) {
             let config = entry.config.as_ref().map(|config| &config.value);
-            // What has been given up on fails no further.
+            // A group whose owner has given up cannot fail again.
             let failed = report.and_then(|report| report.failed.as_ref());
             let stuck = failed.is_some_and(|failed| failed.kind != FailureKind::Found);
             let ends = !stuck && config.is_some_and(|config| self.is_dark(config, &server));
             if settled && !released && !ends {
                 return;
             }
-            // What a check could not tell about runs as well where all of the group does.
+            // If the group is online, a resource with an inconclusive check counts as running.
             let all = report.is_some_and(|report| report.state == GroupState::Online);
             let up = |report: &ResourceReport| {
                 all || matches!(report.state, ResourceState::Online | ResourceState::Intermediate)
@@ -373,7 +374,7 @@ impl<'a> Play<'a> {
         }
     }
 
-    /// Others that need it running have to stop first.
+    /// Whether dependants have to stop first.
     fn must_wait(&self, group: &GroupName) -> bool {
         self.stops && !waits_for(&self.state, group).is_empty()
     }
@@ -408,12 +409,12 @@ impl<'a> Play<'a> {
                     server: server.clone(),
                     kind,
                 };
-                // No longer its owner: nothing to count, as for the owner itself.
+                // Refused if the server is no longer the owner; a real owner ignores that too.
                 let _ = self.apply(Author::Server(server), None, Vec::new(), command);
             }
             Action::Lacks(resource, what) => self.lacks(group, epoch, &server, &resource, what),
-            // No monitor finds anything here, nothing has the time to become steady, nothing fails, and there is
-            // no agent to be asked.
+            // The simulation has no monitors, no agents, no failures and no time for a resource to become
+            // stable.
             Action::Reload(_)
             | Action::CountRestart { .. }
             | Action::Steady { .. }
@@ -457,7 +458,7 @@ impl<'a> Play<'a> {
         self.plan(takes_ms.unwrap_or(0), due);
     }
 
-    /// What is remembered of a resource; of another instance where this one never ran.
+    /// A resource's recorded timings, or those of another instance if this one never ran.
     fn facts(&self, group: &GroupName, resource: &ResourceName) -> Option<&'a Facts> {
         let known = &self.picture.state.groups;
         let of = |name: &GroupName| known.get(name)?.facts.get(resource).map(|item| &item.value);
@@ -517,7 +518,7 @@ impl<'a> Play<'a> {
         }
     }
 
-    /// Keeps a group's clock in step with the registry.
+    /// Updates a group's outage from the registry.
     fn clock(&mut self, group: &GroupName) {
         let (state, silent) = (&self.state, &self.silent);
         let Some(phase) = phase(group, state, silent) else { return };
@@ -535,7 +536,7 @@ impl<'a> Play<'a> {
         WallTime(self.base.0.saturating_add(self.now))
     }
 
-    /// Far enough from zero for what has failed before.
+    /// Based on wall time, so that earlier failures can have timestamps above zero.
     fn clock_now(&self) -> Timestamp {
         Timestamp(self.wall().0.saturating_mul(1_000_000))
     }

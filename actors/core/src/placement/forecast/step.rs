@@ -1,4 +1,4 @@
-//! One step of what would follow.
+//! The steps of a forecast.
 
 use std::{collections::BTreeMap, fmt};
 
@@ -10,14 +10,13 @@ use crate::{
     reason::Reason,
 };
 
-/// One step, with when it begins and why.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Step {
-    /// Milliseconds after the beginning.
+    /// The time since the start of the forecast.
     pub after_ms: u64,
     /// What.
     pub what: What,
-    /// Why, when it is a decision.
+    /// Present if the step is a placement decision.
     pub reason: Option<Reason>,
 }
 
@@ -25,34 +24,31 @@ pub struct Step {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "step", rename_all = "snake_case")]
 pub enum What {
-    /// A server loses power: supposed.
+    /// Hypothetical: a server loses power.
     Lost {
         /// Which.
         server: ServerName,
     },
-    /// A server starts: supposed.
+    /// Hypothetical: a server starts.
     Joined {
         /// Which.
         server: ServerName,
     },
-    /// A server's cable is cut: supposed.
+    /// Hypothetical: a server's link goes down.
     Cut {
         /// Whose.
         server: ServerName,
         /// To which network.
         network: NetworkName,
     },
-    /// An operator's wish: supposed.
-    Asked {
-        /// In words.
-        what: String,
-    },
-    /// No lease of the server can be valid any more: its groups may start elsewhere.
+    /// Hypothetical: an operator's command.
+    Asked { what: String },
+    /// The server's lease has certainly expired: its groups may start elsewhere.
     Gone {
         /// Which.
         server: ServerName,
     },
-    /// A server is given a group.
+    /// A group is assigned to a server.
     Assign {
         /// Which.
         group: GroupName,
@@ -65,17 +61,17 @@ pub enum What {
         group: GroupName,
         /// Whose.
         server: ServerName,
-        /// Where it goes, when that is chosen.
+        /// The destination, if already chosen.
         to: Option<ServerName>,
     },
-    /// Something else is wanted online.
+    /// Placement sets a group's desired state to online.
     Want {
         /// Which.
         group: GroupName,
     },
     /// Servers change pools.
     Pools {
-        /// Which server is in which pool then.
+        /// The new pool of each server.
         members: BTreeMap<ServerName, PoolName>,
     },
     /// A resource is stopped.
@@ -86,7 +82,7 @@ pub enum What {
         resource: ResourceName,
         /// Where.
         server: ServerName,
-        /// How long that took last time, milliseconds.
+        /// The last measured duration.
         takes_ms: Option<u64>,
     },
     /// A resource is started.
@@ -97,10 +93,10 @@ pub enum What {
         resource: ResourceName,
         /// Where.
         server: ServerName,
-        /// How long that took last time, milliseconds.
+        /// The last measured duration.
         takes_ms: Option<u64>,
     },
-    /// A floating address fails because its cable is cut.
+    /// A floating IP address fails because its link is down.
     Fails {
         /// Of which group.
         group: GroupName,
@@ -108,26 +104,24 @@ pub enum What {
         resource: ResourceName,
         /// Where.
         server: ServerName,
-        /// The network that it lies in.
         network: NetworkName,
-        /// It should have started; otherwise it ran.
+        /// Whether it failed to start, rather than while running.
         start: bool,
     },
-    /// A group is offline and free.
+    /// A group has stopped and has no owner.
     Released {
         /// Which.
         group: GroupName,
-        /// Who had it.
         server: ServerName,
     },
-    /// All of a group runs.
+    /// All resources of a group are running.
     Online {
         /// Which.
         group: GroupName,
         /// Where.
         server: ServerName,
     },
-    /// The last rung of the recovery ladder.
+    /// The last escalation step.
     Finally {
         /// Of which group.
         group: GroupName,
@@ -136,17 +130,16 @@ pub enum What {
         /// What.
         action: FinalAction,
     },
-    /// A server that was to stop has stopped.
+    /// A server has finished shutting down.
     Stopped {
         /// Which.
         server: ServerName,
     },
-    /// Too few voters are left: every server stops what it runs when its lease ends.
+    /// Quorum is lost: every server self-fences when its lease expires.
     StandDown,
 }
 
 impl What {
-    /// The group it is about.
     #[must_use]
     pub fn group(&self) -> Option<&GroupName> {
         match self {
@@ -163,7 +156,6 @@ impl What {
         }
     }
 
-    /// The server it is about.
     #[must_use]
     pub fn server(&self) -> Option<&ServerName> {
         match self {
@@ -183,7 +175,7 @@ impl What {
         }
     }
 
-    /// One word for programs.
+    /// The step's name in machine-readable output.
     #[must_use]
     pub fn word(&self) -> &'static str {
         match self {

@@ -1,4 +1,4 @@
-//! Forecasts as stories: what is supposed in, steps and interruptions out.
+//! Tests of forecasts: hypothetical changes in, steps and outages out.
 
 #![allow(clippy::unwrap_used)]
 

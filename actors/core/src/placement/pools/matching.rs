@@ -1,12 +1,11 @@
-//! Servers to places at the least cost, where costs are compared part by part.
+//! Minimum-cost assignment of servers to pools ("places"), with lexicographic costs.
 //!
-//! One server after the other is given its place, by way of others that make room for it when that
-//! costs less in all: the shortest augmenting path. What is placed so far is always the optimum of
-//! its servers, because each next member of a place is worth no more than the one before.
+//! Servers are added one at a time along the shortest augmenting path. Each partial assignment is optimal,
+//! because the marginal cost of a place never falls as it gains members.
 
 use std::cmp::Ordering;
 
-/// A cost of several parts, the weightiest first: an earlier one outweighs any number of later ones.
+/// A lexicographic cost, most significant component first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Cost(Vec<i32>);
 
@@ -15,7 +14,7 @@ impl Cost {
         Self::default()
     }
 
-    /// These parts, and zero in all others.
+    /// A cost with these components, and zero in all others.
     pub(super) fn of(parts: &[(usize, i32)]) -> Self {
         let mut cost = Self::zero();
         for (at, value) in parts {
@@ -53,17 +52,17 @@ impl Cost {
     }
 }
 
-/// Servers and places by number. Every server has some place without a limit.
+/// Servers and places are indices. Every server must have a place of unlimited capacity.
 pub(super) trait Problem {
     fn servers(&self) -> usize;
 
     fn places(&self) -> usize;
 
-    /// What it costs to put a server there; `None` when it may not be there.
+    /// The cost of putting a server in a place; `None` if it is not allowed there.
     fn cost_of_moving(&self, server: usize, to: usize) -> Option<Cost>;
 
-    /// What one more member costs a place that has so many; `None` when it has no room. Never less
-    /// than what the one before cost.
+    /// The marginal cost of one more member; `None` if the place is full. Must not decrease as `members`
+    /// grows.
     fn cost_of_having(&self, place: usize, members: u32) -> Option<Cost>;
 }
 
@@ -80,7 +79,7 @@ pub(super) fn solve(problem: &impl Problem) -> Vec<usize> {
         });
         let best = ends.reduce(|best, other| if other.1.less_than(&best.1) { other } else { best });
         let Some((end, _)) = best else {
-            placed.push(problem.places()); // it may be nowhere
+            placed.push(problem.places()); // no place accepts it
             continue;
         };
         let mut place = end;
@@ -123,11 +122,11 @@ fn swaps(problem: &impl Problem, placed: &[usize]) -> Vec<Swap> {
     best.into_iter().flatten().flatten().collect()
 }
 
-/// How a new server makes one of the places have a member more.
+/// An augmenting path: how a new server adds one member to a place.
 struct Way {
     cost: Cost,
-    /// The place before on the way, and the server that goes from there to here; `None` when the
-    /// new server itself comes here.
+    /// The previous place on the path, and the server that moves from there; `None` if the new server comes
+    /// here itself.
     by: Option<(usize, usize)>,
 }
 

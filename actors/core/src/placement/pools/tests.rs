@@ -1,4 +1,4 @@
-//! The rules of filling, one story each, and all of them against every possible filling.
+//! Tests of pool filling: one for each rule, and a comparison with exhaustive search.
 
 #![allow(clippy::unwrap_used)]
 

@@ -1,5 +1,5 @@
-//! Whoever still has something by an earlier configuration is waited for; and what each server says of what
-//! a group lacks.
+//! Tests of placement that waits: for something held under an earlier configuration, and for reports of
+//! missing prerequisites.
 
 use super::*;
 use crate::{

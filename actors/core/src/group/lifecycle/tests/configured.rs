@@ -1,4 +1,4 @@
-//! A configuration that changes under a running group.
+//! Tests of configuration changes to a running group.
 
 use super::*;
 use crate::config::Value;

@@ -1,4 +1,4 @@
-//! What monitors find, and what follows for a group.
+//! Tests of a group's recovery from monitor failures.
 
 use super::*;
 

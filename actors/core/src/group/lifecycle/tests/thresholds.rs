@@ -1,4 +1,4 @@
-//! How often, how soon, and for how long something is tried.
+//! Tests of retry limits, back-off and thresholds.
 
 use super::*;
 

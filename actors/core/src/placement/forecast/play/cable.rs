@@ -1,6 +1,6 @@
-//! Cables that are cut. A floating address without its cable stays, and a start of it waits; its owner says
-//! what is missing, as the watch on its interface would, and then the others say whether it is missing
-//! there. A network resource ends, and what needs it goes elsewhere. Programs notice nothing.
+//! Simulates link failures. A floating IP address stays configured, and its start waits. Its owner reports
+//! the missing link, then the other servers report whether they have it. A network resource fails, and its
+//! dependants move. Programs are unaffected.
 
 use super::{Due, Impossible, Play, What, millis};
 use crate::{
@@ -33,7 +33,7 @@ impl Play<'_> {
         Ok(())
     }
 
-    /// The address of this resource that has no cable on a server, and to which network.
+    /// The network of this resource's address, if the server's link to it is down.
     pub(super) fn dark(
         &self,
         config: &GroupConfig,
@@ -43,14 +43,14 @@ impl Play<'_> {
         self.all_dark(config, server).find(|(name, _)| *name == resource).map(|(_, network)| network.clone())
     }
 
-    /// The addresses of a group that have no cable on a server.
+    /// The addresses of a group whose link is down on a server.
     pub(super) fn all_dark<'c>(
         &'c self,
         config: &'c GroupConfig,
         server: &'c ServerName,
     ) -> impl Iterator<Item = (&'c ResourceName, &'c NetworkName)> {
         let networks = self.state.settings.as_ref().map(|settings| &settings.value.networks);
-        // Without any cut, which is the rule, nothing is looked at.
+        // A fast path for the usual case that no link is down.
         let addresses = (!self.dark.is_empty()).then(|| config.on_cables(server));
         addresses.into_iter().flatten().filter_map(move |(resource, address)| {
             let mut cuts = self.dark.iter().filter(|(of, _)| of == server).map(|(_, network)| network);
@@ -61,13 +61,12 @@ impl Play<'_> {
         })
     }
 
-    /// Whether something of a group is about to end on a server. While the cluster is suspended,
-    /// nobody acts on it.
+    /// Whether a link failure affects a group on a server. A suspended cluster does not react.
     pub(super) fn is_dark(&self, config: &GroupConfig, server: &ServerName) -> bool {
         self.all_dark(config, server).next().is_some() && self.state.cluster_mode() != ClusterMode::Suspended
     }
 
-    /// What runs of a group on cables that are cut ends.
+    /// Fails the running resources of a group whose link is down.
     pub(super) fn end_dark(&mut self, group: &GroupName) {
         let Some(owner) = self.owners.get(group) else { return };
         let (server, config) = (owner.server.clone(), owner.life.config());
@@ -107,7 +106,7 @@ impl Play<'_> {
         }
     }
 
-    /// The owner says what its group lacks; the others look, once what they see is younger than that.
+    /// The owner reports a missing prerequisite. The other servers check theirs after `path_lost`.
     pub(super) fn lacks(
         &mut self,
         group: &GroupName,
@@ -159,7 +158,7 @@ impl Play<'_> {
         let said = self.apply(Author::Server(server.clone()), None, Vec::new(), command);
         let owned = self.state.owned_by(server).any(|(name, _)| name == group);
         if matches!(said, Err(Refusal::NotYet { .. })) && owned && what.is_some() {
-            // A member does not know the word, so nobody else is asked: the group waits where it is.
+            // The feature level lacks this command, so no other server is asked and the group waits in place.
             let servers = [(server.clone(), what)].into();
             let (value, revision, at) = (Lack { epoch, resource, servers }, self.state.revision, self.wall());
             let item = Item { value, created: revision, modified: revision, at };
@@ -169,7 +168,7 @@ impl Play<'_> {
     }
 }
 
-/// What is said of an address without a cable.
+/// The status detail of an address whose link is down.
 pub(super) fn no_carrier(network: &NetworkName) -> String {
     format!("its cable to {network} carries nothing")
 }

@@ -1,4 +1,4 @@
-//! What a forecast is about: the changes with which it begins.
+//! Applies the hypothetical changes at the start of a forecast.
 
 use super::{Due, Impossible, Play, What, millis};
 use crate::{
@@ -49,13 +49,13 @@ impl Play<'_> {
         self.fit.remove(server);
         self.say(What::Lost { server: server.clone() }, None);
         if witness {
-            return Ok(()); // it held no lease that would have to end
+            return Ok(()); // a witness holds no lease
         }
         let theirs: Vec<GroupName> = self.state.owned_by(server).map(|(name, _)| name.clone()).collect();
         for group in theirs {
             self.clock(&group);
         }
-        // R9: nothing of it may be started elsewhere before its lease has ended for certain.
+        // R9: its groups must not start elsewhere until its lease has certainly expired.
         let wait = self.state.timing().map(|timing| timing.takeover_wait());
         self.plan(wait.map_or(0, millis), Due::Gone(server.clone()));
         Ok(())
@@ -81,7 +81,7 @@ impl Play<'_> {
         Ok(())
     }
 
-    /// An operator's command. Where it would stop others it is supposed to be said with `--force`.
+    /// Applies an operator's command, with `--force` if it would stop other groups.
     fn ask(&mut self, command: &dyn Fn(bool) -> Command) -> Result<(), Impossible> {
         let what = format!("{} asks: {}", self.by, command(false));
         let (by, none) = (self.by.clone(), Vec::new);

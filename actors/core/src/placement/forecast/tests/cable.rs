@@ -1,4 +1,4 @@
-//! Cables that are cut: what becomes of the floating addresses on them.
+//! Tests of forecasts with link failures and floating IP addresses.
 
 use super::*;
 use crate::{
