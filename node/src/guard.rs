@@ -1,5 +1,5 @@
-//! `tasuki-guard`: what `tasuki guard` turns into. All of this program is locked in memory, so it has
-//! nothing in it but `tasuki-system`.
+//! `tasuki-guard`, which `tasuki guard` executes. The whole binary is locked in memory, so it contains only
+//! `tasuki-system`.
 
 use std::process::ExitCode;
 

@@ -1,20 +1,20 @@
-//! One program: guard, node and command line.
+//! The `tasuki` program: guard, node and command line.
 //!
-//! | module | what it is for |
+//! | module | purpose |
 //! |---|---|
-//! | [`app`] | the application service layer: one method for each intention of an operator |
-//! | [`edge`] | the outside: gRPC, the calls between servers, the system |
-//! | [`client`] | asks a node: the methods of [`app`] from outside |
-//! | [`cli`] | the command line: words in, tables out |
-//! | [`identity`] | who this server is, and how it proves it |
-//! | [`backups`] | the cluster registry in files: made by each server, kept, and read again |
-//! | [`local_registry`] | what this server alone keeps: its stack, and a copy of the profile |
-//! | [`profile`] | what must be known of the cluster before its registry answers |
-//! | [`recover`] | one server goes on alone with what it has left, when the others never come back |
-//! | [`lab`] | a whole cluster on one machine, to try it out |
-//! | [`stand_in`] | the commands of other cluster software that agents call |
-//! | [`witness`] | a process that votes, or keeps the record of two servers, for several clusters |
-//! | [`wiring`] | where everything meets |
+//! | [`app`] | the application service layer: one method per operation |
+//! | [`edge`] | adapters to the outside: gRPC, calls between servers, the operating system |
+//! | [`client`] | the gRPC client, which mirrors the methods of [`app`] |
+//! | [`cli`] | the command line |
+//! | [`identity`] | this server's certificates and keys |
+//! | [`backups`] | creating, retaining and reading backups of the cluster registry |
+//! | [`local_registry`] | this server's record of its own components, with a copy of the profile |
+//! | [`profile`] | the bootstrap configuration that a server needs before it reaches the registry |
+//! | [`recover`] | forced recovery on one server after the others are permanently lost |
+//! | [`lab`] | a test cluster on one machine |
+//! | [`stand_in`] | shims for the Pacemaker commands that OCF agents call |
+//! | [`witness`] | a process that votes, or stores the tie-break record, for several clusters |
+//! | [`wiring`] | assembles the node from its parts |
 
 pub mod app;
 pub mod backups;

@@ -1,4 +1,4 @@
-//! The program: guard, node, helper or command line, by its first word.
+//! The `tasuki` binary. Its first argument selects the guard, the node, a helper or the command line.
 
 use std::{
     ffi::{OsStr, OsString},
@@ -24,12 +24,12 @@ use tasuki_system::{
 };
 use tracing_appender::non_blocking::{NonBlockingBuilder, WorkerGuard};
 
-/// So many lines may wait for whoever keeps the log; more are dropped. There is room for them from the start.
+/// Capacity of the log queue, in lines, allocated at start. Further lines are dropped.
 const LINES_WAITING: usize = 8192;
 
 fn main() -> ExitCode {
-    // Before anything else: between fork and exec of every program that a resource starts, and in helpers
-    // that look.
+    // Checked first: these run between fork and exec of every program that a resource starts, and in probe
+    // helpers.
     let mut arguments = std::env::args_os();
     match arguments.nth(1).as_deref().and_then(OsStr::to_str) {
         Some(TRAMPOLINE_COMMAND) => trampoline(arguments),
@@ -55,8 +55,8 @@ fn main() -> ExitCode {
     }
 }
 
-/// What was typed. Under the names by which operators, scripts and agents of other clusters know them, this program
-/// watches a database, and does what their commands do.
+/// The command-line arguments. If the program is invoked under the name of another cluster manager's command,
+/// the matching subcommand is inserted.
 fn words() -> Vec<OsString> {
     let mut words: Vec<OsString> = std::env::args_os().collect();
     let name = words.first().map(Path::new).and_then(Path::file_name);
@@ -72,8 +72,8 @@ fn words() -> Vec<OsString> {
     words
 }
 
-/// One line an event, to whoever keeps the output of the service. `TASUKI_LOG` says how much. Nobody waits
-/// for that one: a thread of its own writes, until what this returns is dropped.
+/// Logs one line per event to stderr, filtered by `TASUKI_LOG`. A separate thread writes, so logging never
+/// blocks; it runs until the returned guard is dropped.
 fn log_to_stderr() -> WorkerGuard {
     let lines = NonBlockingBuilder::default().buffered_lines_limit(LINES_WAITING);
     let (writer, writing) = lines.finish(std::io::stderr());

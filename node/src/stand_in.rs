@@ -1,9 +1,10 @@
-//! The commands of other cluster software that agents call, as far as agents do: what each asks for, and how it is
-//! answered. This program is called by these names, out of a folder that only such agents find.
+//! Shims for the Pacemaker commands that OCF agents call: parses the subset of options that agents use, and
+//! formats the responses. The program is invoked under these names from a directory that is only on those
+//! agents' path.
 
 use std::collections::BTreeMap;
 
-/// The commands.
+/// The commands that have a shim.
 pub const NAMES: [&str; 8] = [
     "attrd_updater",
     "cibadmin",
@@ -14,96 +15,88 @@ pub const NAMES: [&str; 8] = [
     "crm_resource",
     "pacemakerd",
 ];
-/// Set where the cluster is out of reach: nothing is noted, and nothing is known.
+/// The variable that is set when the cluster is unreachable: writes are ignored, and reads find nothing.
 pub const ALONE: &str = "TASUKI_ALONE";
 
-/// What a command asks for.
+/// A parsed shim invocation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ask {
-    /// Something that is always so.
+    /// Print a fixed response.
     Say(String),
-    /// To note something, or to forget it.
+    /// Set an attribute, or delete it with `None`. The flag limits its lifetime to the next reboot.
     Note(Place, Option<String>, bool),
-    /// What is noted, or what stands for it.
+    /// Read an attribute, with an optional default.
     Read(Place, Form, Option<String>),
-    /// Servers and resources.
+    /// Print servers and resources (`crm_mon`).
     Cluster,
-    /// The servers.
+    /// List the servers (`crm_node`).
     Servers(Servers),
 }
 
-/// Where something is noted: under a name, of a server or of the cluster.
+/// Identifies an attribute of a server or of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Place {
-    /// The name.
     pub name: String,
-    /// The server.
+    /// `None` for a cluster attribute.
     pub server: Option<String>,
 }
 
-/// How an answer is written.
+/// The output format of an attribute query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Form {
     /// The value alone.
     Value,
-    /// Three words, of which some agents take the third.
+    /// `scope=… name=… value=…`; some agents read the third word.
     Words,
-    /// As a line that some agents hand to their shell.
+    /// `name="…" host="…" value="…"`; some agents evaluate it in their shell.
     Line,
 }
 
-/// What is said of the servers.
+/// The variants of `crm_node` output.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Servers {
-    /// Number, name and state, a line each.
+    /// Number, name and state, one server per line.
     Lines,
     /// The names of those that are up, on one line.
     Names,
-    /// This one's number.
+    /// This server's number.
     Number,
 }
 
-/// Who calls.
+/// The calling agent.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Caller {
-    /// The resource whose agent it is.
+    /// The agent's resource.
     pub resource: String,
-    /// The server.
     pub server: String,
-    /// What the machine calls itself: some agents name their server by that.
+    /// The machine's host name, which some agents use for their server.
     pub host: String,
 }
 
 /// A server, as `crm_mon` shows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Server {
-    /// Its name.
     pub name: String,
-    /// Its number.
     pub number: u32,
-    /// It is up.
     pub online: bool,
-    /// It takes no groups now.
     pub standby: bool,
 }
 
-/// A resource that is up on a server.
+/// A resource that is running on a server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Instance {
-    /// Its name.
     pub resource: String,
-    /// Its type.
+    /// The resource's type.
     pub agent: String,
-    /// Where.
     pub server: String,
-    /// Its role, where it has one.
+    /// `Promoted` or `Unpromoted`.
     pub role: &'static str,
 }
 
-/// The options that are given, by their letters.
+/// The parsed options, by their short letters.
 type Given = BTreeMap<char, String>;
 
-/// The letter of each long option, and the letters that a value follows.
+/// A command's options: the letter of each long option, and the letters that take a value.
 type Known = (&'static [(&'static str, char)], &'static str);
 
 const ATTRIBUTE: Known = (
@@ -150,13 +143,17 @@ const RESOURCE: Known = (
 const NODE: Known =
     (&[("name", 'n'), ("cluster-id", 'i'), ("list", 'l'), ("partition", 'p'), ("quorum", 'q')], "");
 
-/// What a command asks for.
+/// Parses a shim invocation.
 ///
 /// # Errors
-/// What is not understood, for whoever reads the agent's log.
+/// A message for the agent's log when the invocation is not supported.
 pub fn ask(command: &str, words: &[String], by: &Caller) -> Result<Ask, String> {
-    let unknown =
-        || Err(format!("agents do not need `{command} {}`, so nothing answers it here", words.join(" ")));
+    let unknown = || {
+        Err(format!(
+            "`{command} {}` is not supported: Tasuki implements only what resource agents need",
+            words.join(" ")
+        ))
+    };
     Ok(match command {
         "crm_attribute" | "crm_master" => {
             return attribute(&given(words, &ATTRIBUTE)?, command == "crm_master", by);
@@ -188,7 +185,7 @@ pub fn ask(command: &str, words: &[String], by: &Caller) -> Result<Ask, String> 
         "cibadmin" if words.first().is_some_and(|word| word == "-Q" || word == "--query") => {
             Ask::Say("<cib/>".to_owned())
         }
-        // By its version agents know that there is `crm_node`.
+        // Agents infer from the version that `crm_node` exists.
         "pacemakerd" => Ask::Say("Pacemaker 2.1.7".to_owned()),
         _ => return unknown(),
     })
@@ -201,7 +198,7 @@ fn attribute(given: &Given, master: bool, by: &Caller) -> Result<Ask, String> {
         (true, _, Some(of)) => format!("master-{of}"),
         (true, _, None) => score(by),
         (false, Some(name), _) => name.clone(),
-        (false, None, _) => return Err("no name (-n) says what is meant".to_owned()),
+        (false, None, _) => return Err("an attribute name (-n) is required".to_owned()),
     };
     let of_cluster = match given.get(&'t').map(String::as_str) {
         Some("nodes" | "status") => false,
@@ -224,7 +221,7 @@ fn attribute(given: &Given, master: bool, by: &Caller) -> Result<Ask, String> {
 }
 
 fn updater(given: &Given, by: &Caller) -> Result<Ask, String> {
-    let name = given.get(&'n').cloned().ok_or("no name (-n) says what is meant")?;
+    let name = given.get(&'n').cloned().ok_or("an attribute name (-n) is required")?;
     let place = Place { name, server: Some(server(given, by)) };
     let value = ['U', 'v', 'B'].iter().find_map(|letter| given.get(letter));
     Ok(match value {
@@ -234,7 +231,7 @@ fn updater(given: &Given, by: &Caller) -> Result<Ask, String> {
     })
 }
 
-/// Under this name stands how fit a server is for the promoted role.
+/// The name of the attribute that holds a server's promotion score.
 fn score(by: &Caller) -> String {
     format!("master-{}", by.resource)
 }
@@ -254,7 +251,7 @@ fn given(words: &[String], (long, valued): &Known) -> Result<Given, String> {
             let (name, value) =
                 word.split_once('=').map_or((word, None), |(name, value)| (name, Some(value)));
             let known = long.iter().find(|(known, _)| *known == name);
-            let letter = known.ok_or_else(|| format!("there is no option --{name} here"))?.1;
+            let letter = known.ok_or_else(|| format!("unsupported option --{name}"))?.1;
             let value = match value {
                 None if valued.contains(letter) => words.next().cloned().unwrap_or_default(),
                 value => value.unwrap_or_default().to_owned(),
@@ -263,7 +260,7 @@ fn given(words: &[String], (long, valued): &Known) -> Result<Given, String> {
             continue;
         }
         let Some(letters) = word.strip_prefix('-') else {
-            return Err(format!("{word:?} belongs to no option"));
+            return Err(format!("unexpected argument {word:?}"));
         };
         let mut rest = letters.chars();
         while let Some(letter) = rest.next() {
@@ -281,7 +278,7 @@ fn given(words: &[String], (long, valued): &Known) -> Result<Given, String> {
     Ok(given)
 }
 
-/// What was read, as the command prints it.
+/// Formats an attribute's value as the original command does.
 #[must_use]
 pub fn answer(place: &Place, form: Form, value: &str) -> String {
     let (name, server) = (&place.name, place.server.as_deref().unwrap_or_default());
@@ -315,7 +312,7 @@ pub fn servers(what: Servers, all: &[Server], by: &Caller) -> String {
     }
 }
 
-/// Servers and resources, as `crm_mon` prints them: agents look for words in this order on one line.
+/// Formats servers and resources as `crm_mon`'s XML. Agents match attributes in this order on one line.
 #[must_use]
 pub fn cluster(servers: &[Server], instances: &[Instance]) -> String {
     let mut text = "<?xml version=\"1.0\"?>\n<pacemaker-result api-version=\"2.30\">\n<nodes>\n".to_owned();
@@ -354,7 +351,7 @@ mod tests {
         Place { name: name.into(), server: Some(server).filter(|name| !name.is_empty()).map(str::to_owned) }
     }
 
-    /// Lines that agents of Debian's really call.
+    /// Real invocations from Debian's resource agents.
     #[test]
     fn agents_are_understood() {
         let note = |place, value: &str, until_reboot| {

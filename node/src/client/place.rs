@@ -1,4 +1,4 @@
-//! The way to a node: its local socket, or its address with a client certificate.
+//! Connects to a node: over its local socket, or over mTLS with a client certificate.
 
 use std::{
     fs, io,
@@ -18,35 +18,35 @@ use crate::{
     identity::{Credentials, IdentityError, explain_tls},
 };
 
-/// Where nodes listen when nobody says otherwise.
+/// The default gRPC port.
 pub const PORT: u16 = 29001;
-/// Where this machine's node listens for users other than root.
+/// The local socket for users other than root.
 const FOR_USERS: &str = "/run/tasuki.sock";
 const CONNECT_WITHIN: Duration = Duration::from_secs(5);
-/// No single question takes longer: a node that cannot answer says so before.
+/// Timeout of a unary call. A node that cannot answer reports that sooner.
 const ANSWER_WITHIN: Duration = Duration::from_secs(60);
 
-/// Which node is asked, and as whom.
+/// The node to connect to, and the credentials to use.
 #[derive(Clone, Debug)]
 pub struct Place {
-    /// The data folder of this machine's node, whose socket is called without an address.
+    /// The local node's data directory; its socket is used when there is no `address`.
     pub data: PathBuf,
     /// Another server: `ADDRESS` or `ADDRESS:PORT`.
     pub address: Option<String>,
-    /// The folder with the certificate that is shown there.
+    /// The directory with the client certificate.
     pub identity: Option<PathBuf>,
 }
 
 impl Place {
-    /// Connects.
+    /// Connects to the node.
     ///
     /// # Errors
-    /// When nobody answers there, or the certificate cannot be used.
+    /// When the node is unreachable, or the certificate cannot be used.
     pub async fn connect(&self) -> Result<Client, AppError> {
         Ok(Client { channel: self.dial(Some(ANSWER_WITHIN)).await?, place: Some(self.clone()), asides: None })
     }
 
-    /// For streams, which go on for as long as somebody likes.
+    /// Connects without a request timeout, for streams and long calls.
     pub(super) async fn for_long(&self) -> Result<Channel, AppError> {
         self.dial(None).await
     }
@@ -67,14 +67,14 @@ impl Place {
     }
 }
 
-/// Whether somebody listens there, and for this user: a node speaks first to whom it lets in.
+/// Whether the socket accepts this user: the node sends the first byte only to users that it admits.
 async fn lets_in(socket: &Path) -> bool {
     let spoken_to = async { UnixStream::connect(socket).await?.read_u8().await };
     matches!(tokio::time::timeout(CONNECT_WITHIN, spoken_to).await, Ok(Ok(_)))
 }
 
 async fn local(socket: &Path, timeout: Option<Duration>) -> Result<Channel, AppError> {
-    // Tried first by itself: the reason would be buried in the transport's error otherwise.
+    // Try a plain connection first, because the transport's error would hide the cause.
     if let Err(error) = UnixStream::connect(socket).await {
         return Err(not_local(socket, &error));
     }
@@ -101,10 +101,10 @@ fn not_local(socket: &Path, error: &io::Error) -> AppError {
             needs: Role::Admin,
         },
         io::ErrorKind::NotFound => {
-            AppError::Unreachable(format!("no node runs with this data folder: there is no {place}"))
+            AppError::Unreachable(format!("no node runs with this data directory: there is no {place}"))
         }
         io::ErrorKind::ConnectionRefused => {
-            AppError::Unreachable(format!("no node answers at {place}: it has ended"))
+            AppError::Unreachable(format!("no node answers at {place}: it has exited"))
         }
         _ => AppError::Unreachable(format!("{place}: {error}")),
     }
@@ -139,7 +139,7 @@ fn with_timeout(endpoint: Endpoint, timeout: Option<Duration>) -> Endpoint {
     }
 }
 
-/// The file with the administrator's certificate, or with the one of the other pair that is there.
+/// Finds the client certificate in a directory: `admin.pem`, or else another certificate that has a key.
 ///
 /// # Errors
 /// When there is none.
@@ -154,10 +154,10 @@ pub fn certificate_in(folder: &Path) -> Result<PathBuf, AppError> {
     Ok(pairs.into_iter().next().ok_or(IdentityError::NoCertificate)?)
 }
 
-/// What such a file holds, with the key beside it.
+/// Reads a certificate and the key next to it.
 ///
 /// # Errors
-/// When one of them cannot be read.
+/// When either cannot be read.
 pub fn credentials(certificate: &Path) -> Result<Credentials, AppError> {
     Ok(Credentials { certificate: read(certificate)?, key: read(&certificate.with_extension("key"))? })
 }
@@ -166,10 +166,10 @@ fn read(path: &Path) -> Result<String, AppError> {
     fs::read_to_string(path).map_err(|error| AppError::File(format!("{}: {error}", path.display())))
 }
 
-/// `ADDRESS`, `ADDRESS:PORT`, `[ADDRESS]:PORT`, or a name in their place.
+/// Resolves `ADDRESS`, `ADDRESS:PORT` or `[ADDRESS]:PORT`, where the address may be a host name.
 ///
 /// # Errors
-/// When it is no address, or the name has none.
+/// When the text is malformed, or the name does not resolve.
 pub async fn resolve(text: &str) -> Result<SocketAddr, AppError> {
     if let Ok(address) = text.parse::<SocketAddr>() {
         return Ok(address);
@@ -183,7 +183,7 @@ pub async fn resolve(text: &str) -> Result<SocketAddr, AppError> {
             (name, port.parse().map_err(|_| AppError::Invalid(format!("{port:?} is not a port")))?)
         }
     };
-    // What looks like a number and is no address would only send a resolver looking.
+    // Do not send a malformed numeric address to the resolver.
     if name.is_empty() || name.chars().all(|c| c.is_ascii_digit() || c == '.') {
         return Err(AppError::Invalid(format!("{text:?} is not an address")));
     }

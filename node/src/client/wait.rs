@@ -1,7 +1,6 @@
-//! Waiting for what was asked for: until a group is where it should be.
+//! Waits until a group reaches a requested state.
 //!
-//! The registry's changes say when to look; a slow beat besides covers a node that restarts
-//! meanwhile.
+//! Registry changes trigger a check; slow polling covers a node that restarts meanwhile.
 
 use std::time::Duration;
 
@@ -22,26 +21,24 @@ use crate::{
     edge::grpc::convert::{Malformed, OnWire},
 };
 
-/// Looks at least so often.
+/// The longest interval between two checks.
 const BEAT: Duration = Duration::from_millis(500);
-/// A node that cannot be reached for so long is given up.
+/// How long a node may be unreachable before the wait fails.
 pub const NODE_GONE: Duration = Duration::from_secs(15);
 
-/// What a group should come to.
+/// The state that a group should reach.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Goal {
-    /// Online, on a server if one was named, and not where it was.
     Online {
-        /// Where.
+        /// The required server, if any.
         on: Option<ServerName>,
-        /// Where not.
+        /// The server that it must have left, if any.
         not_on: Option<ServerName>,
     },
-    /// Offline.
     Offline,
 }
 
-/// How far it is.
+/// A group's progress towards its goal.
 #[derive(Debug, PartialEq, Eq)]
 enum Progress {
     Reached,
@@ -62,23 +59,21 @@ impl Goal {
             let server = group.server.as_ref().map_or_else(String::new, |server| format!(" on {server}"));
             Progress::Failed(format!("group {} is in Error{server}{what}{hint}", group.name))
         };
-        // An owner that cannot stop a resource keeps the release pending and says Error. Until it has
-        // begun to stop, it still says the Error that the group was in before.
+        // An owner that cannot stop a resource keeps the release pending and reports Error. Before it starts
+        // stopping, it still reports the group's earlier Error.
         let does_not_stop =
             group.releasing && group.resources.iter().any(|resource| resource.state == OfflineFailure);
         let given_up = group.state == GroupState::Error && !group.releasing;
         match self {
             Self::Offline if group.server.is_none() && group.target == Target::Offline => Progress::Reached,
-            Self::Offline if group.target == Target::Online => Progress::Failed(format!(
-                "group {} is wanted online again: somebody else started it",
-                group.name
-            )),
-            Self::Offline if group.state == GroupState::Error && does_not_stop => failed(&format!(
-                "; when that is mended, `tasuki group reset {}` has it tried again",
-                group.name
-            )),
+            Self::Offline if group.target == Target::Online => {
+                Progress::Failed(format!("group {} was started again by another request", group.name))
+            }
+            Self::Offline if group.state == GroupState::Error && does_not_stop => {
+                failed(&format!("; fix that, then retry with `tasuki group reset {}`", group.name))
+            }
             Self::Online { .. } if group.target == Target::Offline => {
-                Progress::Failed(format!("group {} is wanted offline: somebody else stopped it", group.name))
+                Progress::Failed(format!("group {} was stopped by another request", group.name))
             }
             Self::Online { on, not_on } if group.state == GroupState::Online && !group.releasing => {
                 let elsewhere = on.is_some() && *on != group.server;
@@ -103,10 +98,10 @@ impl Goal {
 }
 
 impl Place {
-    /// Waits until a group has reached its goal; `say` hears how far it is.
+    /// Waits until a group has reached its goal; `say` receives progress messages.
     ///
     /// # Errors
-    /// When it cannot reach it any more, or the node is gone.
+    /// When the goal can no longer be reached, or the node stays unreachable.
     pub async fn until(
         &self,
         group: &GroupName,
@@ -125,7 +120,7 @@ impl Place {
         }
     }
 
-    /// Follows the registry over one connection.
+    /// Watches the registry over one connection.
     async fn follow(
         &self,
         group: &GroupName,
@@ -144,7 +139,7 @@ impl Place {
                 Progress::Failed(why) => return Err(AppError::Failed(why)),
                 Progress::Underway => say(&describe(&status)),
             }
-            // A change, or nothing for a while: look again.
+            // Check again after a change, or after the polling interval.
             if let Ok(Err(gone)) = timeout(BEAT, changes.next()).await {
                 return Err(gone);
             }
@@ -152,7 +147,7 @@ impl Place {
     }
 }
 
-/// That something changed; what, a look says.
+/// A change notification whose content is ignored.
 struct Changed;
 
 impl OnWire<WatchRegistryResponse> for Changed {

@@ -1,10 +1,10 @@
-//! Pulling a server's cables, and plugging them in again: the file of cuts that its node looks at.
+//! Cuts and restores a lab server's links, through a file that its node polls.
 
 use std::{fs, io};
 
 use super::{error::LabError, state::Lab};
 
-/// Cuts a server off, on one network or on all; cuts of before stay.
+/// Cuts a server's link to one network, or to all. Earlier cuts remain.
 pub(super) fn cut(lab: &Lab, server: &str, network: Option<&str>) -> Result<(), LabError> {
     let mut networks = cut_networks(lab, server);
     let network = network.unwrap_or("*").to_owned();
@@ -14,13 +14,13 @@ pub(super) fn cut(lab: &Lab, server: &str, network: Option<&str>) -> Result<(), 
     let text: String = networks.iter().map(|network| format!("* {network}\n")).collect();
     let path = lab.cuts(server);
     let temporary = path.with_extension("cuts.new");
-    // In one step: the node must not see half of it.
+    // Replace it atomically: the node must not read a partial file.
     fs::write(&temporary, text)
         .and_then(|()| fs::rename(&temporary, &path))
         .map_err(LabError::io(format!("writing {}", path.display())))
 }
 
-/// Mends all cables of a server; whether one was cut.
+/// Restores all links of a server; returns whether any was cut.
 pub(super) fn heal(lab: &Lab, server: &str) -> Result<bool, LabError> {
     let path = lab.cuts(server);
     match fs::remove_file(&path) {

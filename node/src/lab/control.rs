@@ -1,5 +1,5 @@
-//! What the verbs ask of the lab's own process: one line of JSON there, one back. Without that
-//! process, because it was killed, a verb does the same by itself.
+//! The protocol between lab subcommands and the lab's main process: one line of JSON each way. If the main
+//! process was killed, a subcommand performs the request itself.
 
 use std::{
     io::{BufRead as _, BufReader, Write as _},
@@ -26,47 +26,44 @@ use super::{
 };
 use crate::app::{AppError, wall_now};
 
-/// How long the lab's own process may take.
+/// Timeout for the main process's response.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// How long a verb may take to say what it wants.
+/// Timeout for reading a request and for writing the response.
 const REQUEST_WITHIN: Duration = Duration::from_secs(1);
 const LONGEST_REQUEST: u64 = 4096;
 
-/// What can be asked.
+/// A request to the main process.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "verb", rename_all = "snake_case")]
 pub(super) enum Request {
-    /// Take a server's power away.
+    /// Power a server off.
     Kill { server: String },
-    /// Give it power again.
+    /// Power a server on.
     Start { server: String },
-    /// Cut its cables, all or those of one network.
+    /// Cut a server's links, to one network or to all.
     Cut { server: String, network: Option<String> },
-    /// Mend its cables, or everybody's.
+    /// Restore the links of one server, or of all.
     Heal { server: Option<String> },
-    /// How the service has been.
+    /// Get the demo service's status.
     Service,
 }
 
-/// What comes back.
+/// The main process's response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Response {
-    /// Done.
     Done { event: Value, text: String },
-    /// The service.
     Service(Service),
-    /// Not done.
     Failed { code: String, message: String, remedy: String, exit: u8 },
 }
 
-/// What was done, for programs and for people.
+/// The result of a request, as JSON and as text.
 pub(super) struct Done {
     pub(super) event: Value,
     pub(super) text: String,
 }
 
-/// Carries a request out. `ends` hears of the end of a guard that is started.
+/// Performs a request. `ends` is notified when a guard started here exits.
 pub(super) fn perform(
     lab: &mut Lab,
     request: &Request,
@@ -79,7 +76,7 @@ pub(super) fn perform(
     match request {
         Request::Kill { server } => {
             let server = lab.server(server)?;
-            // A guard that ended by itself may have left programs.
+            // A guard that exited by itself may have left processes behind.
             if lab.state.servers.get(&server).is_none_or(|power| power.guard.is_none()) {
                 return Err(LabError::Already { server, is: "off" });
             }
@@ -91,8 +88,7 @@ pub(super) fn perform(
         Request::Start { server } => {
             let server = lab.server(server)?;
             if !lab.is_on(&server) {
-                // A guard that died by itself has left its programs running; a machine that starts
-                // has none.
+                // A crashed guard leaves its programs running, but a machine that boots has none.
                 power::off(lab, &server)?;
             }
             form::start(lab, &server, ends)?;
@@ -120,8 +116,8 @@ pub(super) fn perform(
                 }
             }
             let text = match &healed[..] {
-                [] => "no cable was cut".to_owned(),
-                healed => format!("all cables of {} are plugged in again", healed.join(" and ")),
+                [] => "no link was cut".to_owned(),
+                healed => format!("all links of {} are restored", healed.join(" and ")),
             };
             Ok(Done { event: json!({ "at": wall_now(), "event": "healed", "servers": healed }), text })
         }
@@ -129,7 +125,7 @@ pub(super) fn perform(
     }
 }
 
-/// The lab's own process: reads what a verb wants.
+/// Main process: reads a request.
 pub(super) async fn hear(stream: &mut UnixStream) -> Option<Request> {
     let mut line = String::new();
     let mut reader = AsyncReader::new(stream.take(LONGEST_REQUEST));
@@ -137,7 +133,7 @@ pub(super) async fn hear(stream: &mut UnixStream) -> Option<Request> {
     serde_json::from_str(&line).ok()
 }
 
-/// The lab's own process: answers.
+/// Main process: writes the response.
 pub(super) async fn answer(stream: &mut UnixStream, response: &Response) {
     let mut line = serde_json::to_vec(response).unwrap_or_default();
     line.push(b'\n');
@@ -156,7 +152,7 @@ impl From<LabError> for Response {
     }
 }
 
-/// A verb: has the request carried out, by the lab's own process where there is one.
+/// Subcommand: sends the request to the main process, or performs it directly if there is none.
 pub(super) fn request(lab: &mut Lab, request: &Request) -> Result<Done, LabError> {
     if let Some(_held) = Lock::take(&lab.folder)? {
         let (ends, _nobody) = mpsc::unbounded_channel();
@@ -171,7 +167,7 @@ pub(super) fn request(lab: &mut Lab, request: &Request) -> Result<Done, LabError
     }
 }
 
-/// How the service has been, from the process that has asked it all the time.
+/// Fetches the demo service's status from the main process, which polls it continuously.
 pub(super) fn service(lab: &Lab) -> Option<Service> {
     match ask(lab, &Request::Service).ok()? {
         Response::Service(service) => Some(service),
@@ -195,13 +191,12 @@ fn ask(lab: &Lab, request: &Request) -> Result<Response, LabError> {
     };
     let answer = talk().map_err(|error| match error.kind() {
         std::io::ErrorKind::NotFound => silent("it is still starting the servers".to_owned()),
-        std::io::ErrorKind::WouldBlock => silent(format!("nothing within {} s", PATIENCE.as_secs())),
+        std::io::ErrorKind::WouldBlock => silent(format!("no response within {} s", PATIENCE.as_secs())),
         _ => silent(error.to_string()),
     })?;
     serde_json::from_str(&answer).map_err(|error| silent(error.to_string()))
 }
 
-/// How long ago.
 pub(super) fn since_ms(at: WallTime) -> u64 {
     wall_now().0.saturating_sub(at.0)
 }

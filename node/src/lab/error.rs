@@ -1,42 +1,34 @@
-//! Why something in the lab was not done.
+//! Errors of `tasuki lab`.
 
 use std::{io, path::PathBuf};
 
 use crate::app::{AppError, error::Exit};
 
-/// Why something in the lab was not done.
+/// An error of `tasuki lab`.
 #[derive(Debug, thiserror::Error)]
 pub enum LabError {
-    /// Nothing runs there.
+    /// The directory holds no lab.
     #[error("there is no lab in {}", .0.display())]
     None(PathBuf),
-    /// One runs there, or was left or kept there.
+    /// The directory holds a running, abandoned or kept lab.
     #[error("{what} in {}", place.display())]
     Taken {
-        /// What is there.
+        /// Which of these it is.
         what: &'static str,
-        /// Where.
         place: PathBuf,
     },
-    /// Everything that a lab would listen on is in use.
+    /// All candidate addresses and ports are in use.
     #[error("no loopback addresses and ports are free for a lab: {0}")]
     NoPlace(String),
-    /// A folder that a lab must not, or cannot, use.
-    #[error("{} cannot be a lab's folder: {why}", place.display())]
-    Folder {
-        /// Which.
-        place: PathBuf,
-        /// Why not.
-        why: String,
-    },
-    /// A step of the formation failed.
+    /// The directory is unsuitable for a lab.
+    #[error("{} cannot be a lab's directory: {why}", place.display())]
+    Folder { place: PathBuf, why: String },
+    /// A step of forming the cluster failed.
     #[error("{step}: {why}")]
     Step {
-        /// Which step.
         step: String,
-        /// What was said.
         why: String,
-        /// Where the rest of it stands.
+        /// The log with the details.
         log: PathBuf,
     },
     /// A server or a network that the lab does not have.
@@ -44,51 +36,35 @@ pub enum LabError {
     Unknown {
         /// Server or network.
         kind: &'static str,
-        /// As it was asked for.
         name: String,
-        /// What was meant, or what there is.
+        /// The closest name, or all valid names.
         hint: String,
     },
-    /// On already, or off already.
+    /// The server is already on, or already off.
     #[error("{server} is {is} already")]
     Already {
-        /// Which server.
         server: String,
-        /// On or off.
+        /// `on` or `off`.
         is: &'static str,
     },
-    /// Processes that were killed are still there.
-    #[error("of {server}, processes {pids:?} were killed and have not ended")]
-    StillThere {
-        /// Whose.
-        server: String,
-        /// Their numbers.
-        pids: Vec<i32>,
-    },
-    /// The lab's own process does not answer.
-    #[error("the lab's own process ({pid}) does not answer: {why}")]
-    Silent {
-        /// Its number.
-        pid: i32,
-        /// What was seen instead.
-        why: String,
-    },
-    /// The system refused.
+    /// Killed processes have not exited.
+    #[error("processes {pids:?} of {server} were killed but have not exited")]
+    StillThere { server: String, pids: Vec<i32> },
+    /// The lab's main process is not responding.
+    #[error("the lab's main process ({pid}) is not responding: {why}")]
+    Silent { pid: i32, why: String },
+    /// A system call failed.
     #[error("{what}: {source}")]
     Io {
-        /// What was to be done.
+        /// The operation that failed.
         what: String,
-        /// Why not.
         source: io::Error,
     },
-    /// An error that already has its code, from the lab's own process.
+    /// An error relayed from the main process, with its code.
     #[error("{message}")]
     Told {
-        /// Its code.
         code: String,
-        /// What happened.
         message: String,
-        /// What to do.
         remedy: String,
         /// The exit code.
         exit: u8,
@@ -96,7 +72,7 @@ pub enum LabError {
 }
 
 impl LabError {
-    /// For `map_err`: the system refused to do `what`.
+    /// For `map_err`: wraps an I/O error of the operation `what`.
     pub(super) fn io(what: impl Into<String>) -> impl FnOnce(io::Error) -> Self {
         move |source| Self::Io { what: what.into(), source }
     }
@@ -119,24 +95,24 @@ impl LabError {
         }
     }
 
-    /// What to do.
+    /// The suggested remedy.
     #[must_use]
     pub fn remedy(&self) -> String {
         match self {
-            Self::None(_) => "`tasuki lab` starts one; --dir names another folder".to_owned(),
+            Self::None(_) => "`tasuki lab` starts one; --dir names another directory".to_owned(),
             Self::Taken { .. } => {
-                "`tasuki lab down` takes it away; `tasuki lab --dir DIR` starts another one".to_owned()
+                "`tasuki lab down` removes it; `tasuki lab --dir DIR` starts another one".to_owned()
             }
             Self::NoPlace(_) => "stop what listens there; `tasuki lab down` ends a lab".to_owned(),
-            Self::Folder { .. } => "name a folder that is not there yet: `tasuki lab --dir DIR`".to_owned(),
+            Self::Folder { .. } => "name a new directory: `tasuki lab --dir DIR`".to_owned(),
             Self::Step { log, .. } => {
-                format!("try it again; with `tasuki lab --keep` its log stays: {}", log.display())
+                format!("try again; `tasuki lab --keep` preserves its log: {}", log.display())
             }
             Self::Unknown { .. } => "`tasuki lab status` shows servers and networks".to_owned(),
-            Self::Already { is: "on", .. } => "`tasuki lab kill` takes its power away".to_owned(),
-            Self::Already { .. } => "`tasuki lab start` gives it power again".to_owned(),
+            Self::Already { is: "on", .. } => "`tasuki lab kill` powers it off".to_owned(),
+            Self::Already { .. } => "`tasuki lab start` powers it on".to_owned(),
             Self::StillThere { .. } => {
-                "they wait for a disk, most likely; repeat `tasuki lab down` later".to_owned()
+                "they are probably blocked on disk I/O; repeat `tasuki lab down` later".to_owned()
             }
             Self::Silent { .. } => {
                 "if it was suspended (Ctrl-Z), `fg` continues it; `tasuki lab down` ends it".to_owned()

@@ -1,4 +1,4 @@
-//! The lab's folder: private, and never somebody else's. Only files that a lab makes are removed
+//! The lab's directory. It must be private to this user, and only files that a lab creates are ever removed
 //! from it.
 
 use std::{
@@ -16,11 +16,11 @@ use rustix::fs::{FlockOperation, flock};
 
 use super::{error::LabError, state::SERVERS};
 
-/// Longer paths cannot be the name of a unix socket.
+/// The maximum length of a Unix socket path.
 const LONGEST_SOCKET: usize = 107;
 const LOCK: &str = "lab.lock";
 
-/// The folder that was asked for, or this user's own below the run-time folder.
+/// The given directory, or a per-user default in the runtime or temporary directory.
 pub(super) fn choose(given: Option<&Path>) -> Result<PathBuf, LabError> {
     let folder = match given {
         Some(given) => given.to_owned(),
@@ -29,7 +29,7 @@ pub(super) fn choose(given: Option<&Path>) -> Result<PathBuf, LabError> {
             None => env::temp_dir().join(format!("tasuki-lab-{}", nix::unistd::getuid())),
         },
     };
-    // Guards change to other folders.
+    // Absolute, because guards change their working directory.
     std::path::absolute(&folder).map_err(|error| refuse(&folder, error.to_string()))
 }
 
@@ -41,7 +41,7 @@ fn refuse(place: &Path, why: impl Into<String>) -> LabError {
     LabError::Folder { place: place.to_owned(), why: why.into() }
 }
 
-/// Makes the folder, or takes an empty one; it must belong to this user.
+/// Creates the directory, or accepts an existing one of this user that holds only lab files.
 pub(super) fn make(folder: &Path) -> Result<(), LabError> {
     let longest = folder.join("kiki").join("tasuki.sock").as_os_str().len();
     if longest > LONGEST_SOCKET {
@@ -52,10 +52,10 @@ pub(super) fn make(folder: &Path) -> Result<(), LabError> {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
         Err(error) => return Err(refuse(folder, error.to_string())),
     }
-    // Not through a link: /tmp is everybody's.
+    // Do not follow symlinks: /tmp is world-writable.
     let meta = fs::symlink_metadata(folder).map_err(|error| refuse(folder, error.to_string()))?;
     if !meta.is_dir() {
-        return Err(refuse(folder, "it is there and is no folder"));
+        return Err(refuse(folder, "it exists and is not a directory"));
     }
     if meta.uid() != nix::unistd::getuid().as_raw() {
         return Err(refuse(folder, "it belongs to another user"));
@@ -71,7 +71,7 @@ pub(super) fn make(folder: &Path) -> Result<(), LabError> {
         .map_err(|error| refuse(folder, error.to_string()))
 }
 
-/// What a lab makes in its folder.
+/// Whether a lab creates a file of this name.
 fn is_ours(name: &OsStr) -> bool {
     let name = name.to_string_lossy();
     let file = ["lab.json", "lab.json.new", LOCK, "lab.sock", "cluster.toml"];
@@ -81,7 +81,7 @@ fn is_ours(name: &OsStr) -> bool {
     file.contains(&&*name) || SERVERS.iter().any(|server| of_server(server))
 }
 
-/// Removes what a lab made, and the folder when nothing else is in it.
+/// Removes the lab's files, and the directory if it is then empty.
 pub(super) fn remove(folder: &Path) -> Result<(), LabError> {
     let failed = |error| LabError::io(format!("removing {}", folder.display()))(error);
     let entries = match fs::read_dir(folder) {
@@ -93,7 +93,7 @@ pub(super) fn remove(folder: &Path) -> Result<(), LabError> {
         .filter_map(|entry| entry.map(|entry| is_ours(&entry.file_name()).then(|| entry.path())).transpose())
         .collect::<io::Result<Vec<PathBuf>>>()
         .map_err(failed)?;
-    // The lock last: until then everybody sees that somebody is at it.
+    // Remove the lock last, so that others see the lab as busy until then.
     paths.sort_by_key(|path| path.ends_with(LOCK));
     for path in paths {
         let is_folder = fs::symlink_metadata(&path).is_ok_and(|meta| meta.is_dir());
@@ -104,23 +104,23 @@ pub(super) fn remove(folder: &Path) -> Result<(), LabError> {
         }
     }
     match fs::remove_dir(folder) {
-        // Somebody put something of their own there: it stays.
+        // Files that are not the lab's stay.
         Err(error) if error.kind() == io::ErrorKind::DirectoryNotEmpty => Ok(()),
         other => other.map_err(failed),
     }
 }
 
-/// Held by the lab's own process for as long as it lives: the kernel lets go of it whatever happens.
+/// An `flock` that the main process holds for its lifetime; the kernel releases it on any exit.
 #[derive(Debug)]
 pub(super) struct Lock(#[expect(dead_code, reason = "held until dropped")] File);
 
 impl Lock {
-    /// For a lab that begins. `None` when another process holds it.
+    /// Creates and takes the lock for a new lab. `None` when another process holds it.
     pub(super) fn make(folder: &Path) -> Result<Option<Self>, LabError> {
         Self::open(folder, true)
     }
 
-    /// For a verb. `None` when the lab's own process holds it.
+    /// Takes the lock for a subcommand. `None` when the main process holds it.
     pub(super) fn take(folder: &Path) -> Result<Option<Self>, LabError> {
         Self::open(folder, false)
     }
@@ -144,8 +144,7 @@ impl Lock {
         }
     }
 
-    /// Waits for it while the lab's own process takes everything down. `None` when there is no lab
-    /// any more, or when it takes too long.
+    /// Waits for the lock while the main process shuts down. `None` when the lab is gone, or on timeout.
     pub(super) fn take_within(folder: &Path, patience: Duration) -> Result<Option<Self>, LabError> {
         let end = Instant::now() + patience;
         loop {
@@ -189,7 +188,7 @@ mod tests {
         let outer = tempfile::tempdir().unwrap();
         let link = outer.path().join("link");
         std::os::unix::fs::symlink(outer.path(), &link).unwrap();
-        assert!(make(&link).unwrap_err().to_string().contains("is no folder"));
+        assert!(make(&link).unwrap_err().to_string().contains("is not a directory"));
         let long = outer.path().join("x".repeat(100));
         assert!(make(&long).unwrap_err().to_string().contains("too long"));
         assert!(make(&outer.path().join("a/b")).is_err());

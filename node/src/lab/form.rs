@@ -1,4 +1,4 @@
-//! From nothing to a cluster of three, by the same commands that an operator gives.
+//! Forms the lab's three-server cluster, with the same commands that an operator would run.
 
 use std::{
     ffi::OsStr,
@@ -19,22 +19,22 @@ use super::{
 };
 use crate::app::status::{ClusterStatus, ServerState};
 
-/// A machine that is very busy takes a while.
+/// Timeout of each step; generous, for heavily loaded machines.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// Between two looks.
+/// Polling interval.
 const LOOK: Duration = Duration::from_millis(20);
 
-/// A guard that has ended.
+/// Notification that a guard has exited.
 #[derive(Debug)]
 pub(super) struct GuardEnded {
     pub(super) server: String,
     pub(super) pid: u32,
     pub(super) how: String,
-    /// Because its node was asked to stop.
+    /// It exited cleanly, because its node was asked to stop.
     pub(super) in_order: bool,
 }
 
-/// Starts a server and reports the end of its guard.
+/// Starts a server, and reports its guard's exit on `ends`.
 pub(super) fn start(
     lab: &mut Lab,
     server: &str,
@@ -52,7 +52,7 @@ pub(super) fn start(
     spawned.map(drop).map_err(LabError::io("starting a thread"))
 }
 
-/// Makes the cluster; returns when all three servers are up and vote.
+/// Forms the cluster; returns when all three servers are up and are voters.
 pub(super) async fn form(
     lab: &mut Lab,
     ends: &mpsc::UnboundedSender<GuardEnded>,
@@ -68,7 +68,7 @@ pub(super) async fn form(
         UnixStream::connect(lab.data(first).join("tasuki.sock")).await.is_ok() && status(lab).await.is_some()
     })
     .await?;
-    step(screen, "init", &format!("{first} has made the cluster"), began);
+    step(screen, "init", &format!("{first} has created the cluster"), began);
 
     let join = |server: &'static str| {
         let lab = &*lab;
@@ -97,21 +97,21 @@ pub(super) async fn form(
     Ok(())
 }
 
-/// What a quorum says of the cluster, when there is one, and the registry has its first content.
+/// The cluster's status, once a quorum confirms it and the registry is initialised.
 async fn status(lab: &Lab) -> Option<ClusterStatus> {
     let status = tasuki(lab, SERVERS[0], &["cluster", "status"].map(OsStr::new)).await.ok()?;
     let status: ClusterStatus = serde_json::from_value(status).ok()?;
     (status.confirmed && status.lineage.is_some()).then_some(status)
 }
 
-/// Says how far it is.
+/// Reports a completed step.
 pub(super) fn step(screen: &mut Screen, word: &str, what: &str, began: Instant) {
     let seconds = began.elapsed().as_secs_f64();
     let value = json!({ "event": word, "what": what, "seconds": seconds });
     screen.event(&value, &format!("  {word:<7} {what:<34} {seconds:>6.2} s"));
 }
 
-/// Looks until it is so.
+/// Polls until the condition holds.
 async fn until<F: Future<Output = bool>>(
     lab: &Lab,
     server: &str,
@@ -128,7 +128,7 @@ async fn until<F: Future<Output = bool>>(
     Ok(())
 }
 
-/// Runs this program with a server's data folder; what it answers.
+/// Runs this program on a server's data directory, and returns its JSON output.
 async fn tasuki(lab: &Lab, server: &str, arguments: &[&OsStr]) -> Result<Value, LabError> {
     let mut command = Command::new(power::program()?);
     for variable in power::FOREIGN {
@@ -154,7 +154,7 @@ async fn tasuki(lab: &Lab, server: &str, arguments: &[&OsStr]) -> Result<Value, 
     Err(failed(lab, server, &step, why))
 }
 
-/// With the last that the server's log has to say.
+/// Builds an error that includes the last error line of the server's log.
 fn failed(lab: &Lab, server: &str, step: &str, why: String) -> LabError {
     let log = lab.log(server);
     let text = fs::read_to_string(&log).unwrap_or_default();

@@ -1,20 +1,19 @@
-//! `tasuki lab`: a whole cluster on this machine, to try it out. Three servers, each with its guard,
-//! on loopback addresses, in a folder of their own, with a small HTTP service to watch. Needs no
-//! rights: loopback addresses are everybody's, and without control groups programs are kept
-//! together by marks.
+//! `tasuki lab`: a test cluster on this machine. It has three servers, each with its guard and its own data
+//! directory, on loopback addresses, and a small HTTP service. It needs no privileges: any user may bind
+//! loopback addresses, and without cgroups processes are tracked by a mark in their environment.
 //!
 //! ```text
 //!   tasuki lab (up.rs) ──── children: guard kiki, guard lala, guard mimi ── node, programs
-//!     │  form.rs   init, join: the commands that an operator gives
-//!     │  service.rs   asks the service all the time; screen.rs shows it
+//!     │  form.rs      runs init and join, as an operator would
+//!     │  service.rs   polls the service; screen.rs shows it
 //!     ▲
 //!     └─ lab.sock ── tasuki lab kill | start | cut | heal (control.rs, verbs.rs)
-//!                      power.rs   everything of a server ends at one moment
-//!                      cables.rs  the file of cuts that a node looks at
+//!                      power.rs   kills all processes of a server at once
+//!                      cables.rs  the file of cut links that a node reads
 //! ```
 //!
-//! The guards are the real ones and so is everything below them: what the lab shows is the product.
-//! What it does not do: start a server again that ended by itself. That would hide what happened.
+//! The guards and everything below them are the real product. The lab does not restart a server that exited
+//! by itself, because that would hide the failure.
 
 mod cables;
 mod control;
@@ -41,7 +40,7 @@ use crate::{
     },
 };
 
-/// Carries out `tasuki lab …`.
+/// Runs `tasuki lab …`.
 #[must_use]
 pub fn run(options: &Options, arguments: LabArgs) -> ExitCode {
     let out = Output::new(options.json, options.color);
@@ -68,7 +67,7 @@ fn perform(out: Output, arguments: LabArgs) -> Result<(), AppError> {
     }
 }
 
-/// As this very program was called: it need not be where a shell looks.
+/// Uses the name by which this program was invoked, because it may not be on the `PATH`.
 fn hints(dir: Option<&Path>) -> Hints {
     let program = std::env::args().next().unwrap_or_else(|| "tasuki".to_owned());
     let lab = dir.map_or_else(|| "lab".to_owned(), |dir| format!("lab --dir {}", dir.display()));

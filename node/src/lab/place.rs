@@ -1,4 +1,4 @@
-//! Which loopback addresses and ports a lab uses, and the cluster configuration that says so.
+//! Chooses a lab's loopback addresses and ports, and generates its cluster configuration.
 
 use std::{
     fmt::Write as _,
@@ -15,26 +15,26 @@ use super::{
     state::{NETWORKS, Place, SERVERS},
 };
 
-/// Second numbers of addresses that are tried.
+/// Candidates for the second octet.
 const OCTETS: std::ops::RangeInclusive<u8> = 77..=126;
-/// How many other ports are tried when every address has something on the usual ones.
+/// How many port sets to try when the usual ports are in use on every address.
 const PORT_STEPS: u16 = 10;
 const PORT: u16 = 29001;
 const SERVICE_PORT: u16 = 8080;
-/// Between one lab's ports and the next one tried.
+/// Distance between two port sets.
 const PORT_STEP: u16 = 10;
-/// On 127.OCTET.0.1: held by a lab for as long as it lives, so that two that start at one time do
-/// not choose the same addresses.
+/// A lab holds this port on 127.OCTET.0.1 for its lifetime, so that two labs that start together choose
+/// different addresses.
 const RESERVATION_PORT: u16 = 29000;
 
-/// A lab's addresses, for as long as this lives.
+/// Reserves a lab's addresses until it is dropped.
 #[derive(Debug)]
 pub(super) struct Reservation {
     pub(super) place: Place,
     _held: TcpListener,
 }
 
-/// Finds addresses and ports on which nobody listens.
+/// Finds unused addresses and ports.
 pub(super) fn reserve() -> Result<Reservation, LabError> {
     let mut last = String::new();
     for step in 0..PORT_STEPS {
@@ -71,7 +71,7 @@ fn all_free(place: Place) -> Result<(), String> {
     free(place.service()).map_err(told(place.service()))
 }
 
-/// As a node binds: connections of before are no obstacle.
+/// Binds as a node does, with `SO_REUSEADDR`, so that old connections do not count.
 fn free(at: SocketAddr) -> io::Result<()> {
     let socket = Socket::new(Domain::for_address(at), Type::STREAM, None)?;
     socket.set_reuse_address(true)?;
@@ -80,7 +80,7 @@ fn free(at: SocketAddr) -> io::Result<()> {
     socket.listen(1)
 }
 
-/// The cluster's configuration. `program` is this one.
+/// The lab's cluster configuration. `program` is the path of this executable.
 pub(super) fn configuration(place: Place, program: &Path) -> String {
     let Place { octet, port, .. } = place;
     let service = place.service();
@@ -104,7 +104,7 @@ pub(super) fn configuration(place: Place, program: &Path) -> String {
     for (name, _) in NETWORKS {
         let _ = write!(text, "\n[[heartbeat]]\nkind = \"lan\"\nnetwork = \"{name}\"\n");
     }
-    // A JSON text is a TOML text.
+    // A JSON string is a valid TOML string.
     let quoted = |text: &str| Value::from(text).to_string();
     let servers = SERVERS.map(quoted).join(", ");
     let command = [&program.display().to_string(), "__demo-http", "--listen", &service.to_string()];

@@ -1,5 +1,5 @@
-//! Giving a server power, and taking it away: the guard, the node and all programs of a server end
-//! at one moment, without a last word. Its addresses and everything that is of one boot go too.
+//! Simulates powering a server on and off. Power-off kills its guard, node and programs at once, and removes
+//! its addresses and runtime state.
 
 use std::{
     collections::BTreeMap,
@@ -30,22 +30,22 @@ use crate::{
     edge::{peer::CUTS_VARIABLE, web},
 };
 
-/// Killed processes that wait for a disk may take a moment.
+/// How long to wait for killed processes, which may be blocked on disk I/O.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// Between two looks for processes.
+/// Pause between two process scans.
 const BETWEEN_LOOKS_MS: u16 = 1;
-/// What the surroundings say about another cluster is not for the lab.
+/// Variables that may refer to another cluster, and are removed from the lab's environment.
 pub(super) const FOREIGN: [&str; 5] =
     ["TASUKI_DATA", "TASUKI_ADDRESS", "TASUKI_IDENTITY", "TASUKI_RUN", "TASUKI_TOKEN"];
 
-/// This program's file, or the one in its place: it may have been built anew since.
+/// The path of this executable, or of its replacement if it has been rebuilt.
 pub(super) fn program() -> Result<PathBuf, LabError> {
     let file = std::env::current_exe().map_err(LabError::io("finding this program's file"))?;
     let replaced = file.to_str().and_then(|file| file.strip_suffix(" (deleted)")).map(PathBuf::from);
     Ok(replaced.filter(|_| !file.exists()).unwrap_or(file))
 }
 
-/// Starts a server's guard, and writes down that it did.
+/// Starts a server's guard, and records it in the lab's state.
 pub(super) fn on(lab: &mut Lab, server: &str) -> Result<Child, LabError> {
     if lab.is_on(server) {
         return Err(LabError::Already { server: server.to_owned(), is: "on" });
@@ -60,7 +60,7 @@ pub(super) fn on(lab: &mut Lab, server: &str) -> Result<Child, LabError> {
     command.env(CUTS_VARIABLE, lab.cuts(server)).env("NO_COLOR", "1");
     command.env(web::VARIABLE, lab.state.place.web_port().to_string());
     command.stdin(Stdio::null()).stdout(log.try_clone().map_err(failed)?).stderr(log);
-    // The terminal's Ctrl-C is for the lab's own process.
+    // A separate process group, so that Ctrl-C reaches only the main process.
     command.process_group(0);
     let child = command.spawn().map_err(failed)?;
     let guard = i32::try_from(child.id()).ok().and_then(ProcessId::of);
@@ -69,26 +69,26 @@ pub(super) fn on(lab: &mut Lab, server: &str) -> Result<Child, LabError> {
     Ok(child)
 }
 
-/// Ends everything of a server at once. That it is off already is no error.
+/// Kills all processes of a server at once. Idempotent.
 pub(super) fn off(lab: &Lab, server: &str) -> Result<(), LabError> {
     let deadline = clock::now() + PATIENCE;
     let mut doomed = Doomed::default();
     let guard = lab.state.servers.get(server).and_then(|power| power.guard);
     let marker = marker(&lab.cuts(server));
-    // Twice nothing new is nothing: between a look and its kill there may be children.
+    // Require two scans without new processes: one may fork between a scan and the kill.
     let mut quiet_looks = 0;
     while quiet_looks < 2 {
         let new = doomed.find(guard, &marker).map_err(LabError::io("looking for processes"))?;
         quiet_looks = if new { 0 } else { quiet_looks + 1 };
         doomed.kill();
-        // What is just being executed has no environment, and so no marker, at this moment.
+        // A process in the middle of an exec briefly has no environment, and so no marker.
         process::wait_for_an_end(&[], BETWEEN_LOOKS_MS);
     }
     let failed = |error: io::Error| LabError::io(format!("ending {server}"))(error);
     let data = lab.data(server);
     if data.exists() {
         let layout = Layout::open(&data, &data.join("run")).map_err(failed)?;
-        // Both: one user may have begun what another one ends.
+        // Try both kinds: the server may have been started by another user.
         for confinement in [Confinement::detect(&layout), Confinement::marked(&layout)] {
             for cell in confinement.cells().map_err(failed)? {
                 cell.kill_and_wait(deadline).map_err(io::Error::other).map_err(failed)?;
@@ -103,24 +103,24 @@ pub(super) fn off(lab: &Lab, server: &str) -> Result<(), LabError> {
     if !left.is_empty() {
         return Err(LabError::StillThere { server: server.to_owned(), pids: left });
     }
-    // As if it were of a boot that has ended.
+    // Clear the runtime state, as a reboot would.
     match fs::remove_dir_all(data.join("run")) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(failed(error)),
         _ => Ok(()),
     }
 }
 
-/// What guard and node of one server, and nobody else, have in their environment.
+/// The environment entry that only this server's guard and node have.
 fn marker(cuts: &Path) -> Vec<u8> {
     [CUTS_VARIABLE.as_bytes(), b"=", cuts.as_os_str().as_bytes()].concat()
 }
 
-/// The processes of one server, by number.
+/// The processes of one server, by pid.
 #[derive(Debug, Default)]
 struct Doomed(BTreeMap<i32, ProcessId>);
 
 impl Doomed {
-    /// Adds the guard, what has the marker, and all their children; whether there was a new one.
+    /// Adds the guard, all marked processes and their descendants; returns whether any was new.
     fn find(&mut self, guard: Option<ProcessId>, marker: &[u8]) -> io::Result<bool> {
         let processes = process::all()?;
         let own = i32::try_from(std::process::id()).unwrap_or(0);
@@ -134,7 +134,7 @@ impl Doomed {
             let found = self.0.len();
             for stat in &processes {
                 let parent = self.0.get(&stat.parent);
-                // A parent's number may have been given to another process since.
+                // The parent's pid may have been reused.
                 if parent.is_some_and(|parent| parent.start_time <= stat.id.start_time) {
                     self.0.insert(stat.id.pid, stat.id);
                 }
@@ -153,7 +153,7 @@ impl Doomed {
         }
     }
 
-    /// Waits for their end; those that are left.
+    /// Waits for the processes to exit; returns those that remain.
     fn wait(&self, deadline: tasuki_core::time::Timestamp) -> Vec<i32> {
         loop {
             let open: Vec<_> = self.0.values().filter_map(|id| Some((id.pid, id.open()?))).collect();
@@ -171,7 +171,7 @@ fn has(pid: i32, marker: &[u8]) -> bool {
         .is_ok_and(|environment| environment.split(|byte| *byte == 0).any(|variable| variable == marker))
 }
 
-/// The control group that all servers of this machine share, once it is empty.
+/// Removes the cgroup that all servers of this machine share, once it is empty.
 fn remove_empty_parent(confinement: &Confinement) {
     if !confinement.is_marked()
         && let Some(parent) = Path::new(&confinement.name()).parent()
@@ -180,7 +180,7 @@ fn remove_empty_parent(confinement: &Confinement) {
     }
 }
 
-/// A machine without power has no addresses.
+/// Removes the server's floating addresses, as a power loss would.
 fn drop_addresses(layout: &Layout) -> io::Result<()> {
     let records: Records<HeldAddress> = Records::new(layout.address_records(), clock::boot_id()?);
     let held: Vec<HeldAddress> = records.all()?.into_iter().map(|record| record.content).collect();

@@ -1,7 +1,6 @@
-//! What the lab prints: lines, and below them one line that changes. On a terminal that line is
-//! replaced in its place; elsewhere there are only the lines.
+//! The lab's output: log lines, and on a terminal a status line below them that is updated in place.
 //!
-//! Nothing here fails: a lab whose terminal is gone must still be taken down in order.
+//! Write errors are ignored: a lab whose terminal is gone must still shut down cleanly.
 
 use std::io::{self, IsTerminal as _, Write as _};
 
@@ -11,7 +10,7 @@ use tasuki_core::time::WallTime;
 use super::service::{Change, Service};
 use crate::cli::output::{Output, Style};
 
-/// Where the lab prints.
+/// The lab's terminal output.
 #[derive(Debug)]
 pub(super) struct Screen {
     out: Output,
@@ -28,14 +27,14 @@ impl Screen {
         self.out.color
     }
 
-    /// Text for people.
+    /// Prints text, except with `--json`.
     pub(super) fn say(&mut self, text: &str) {
         if !self.out.json {
             self.print(text);
         }
     }
 
-    /// Something that happened: a line for people, or an object for programs.
+    /// Prints an event as text or as JSON.
     pub(super) fn event<T: Serialize>(&mut self, value: &T, text: &str) {
         if self.out.json {
             let line = serde_json::to_string(value).unwrap_or_default();
@@ -45,7 +44,7 @@ impl Screen {
         }
     }
 
-    /// Replaces the changing line; nothing where lines cannot be replaced.
+    /// Updates the status line, on a terminal only.
     pub(super) fn live(&mut self, text: String) {
         if self.terminal && text != self.live {
             self.live = text;
@@ -54,7 +53,7 @@ impl Screen {
         }
     }
 
-    /// The changing line has said its last.
+    /// Clears the status line.
     pub(super) fn end_live(&mut self) {
         if !std::mem::take(&mut self.live).is_empty() {
             write("\r\u{1b}[K");
@@ -67,7 +66,7 @@ impl Screen {
         write(&format!("{clear}{text}\n{live}"));
     }
 
-    /// Without wrapping: a line too long for the terminal is cut off there.
+    /// The status line with wrapping disabled, so that the terminal truncates it.
     fn live_line(&self) -> String {
         if self.live.is_empty() {
             return String::new();
@@ -87,7 +86,7 @@ pub(super) fn clock(at: WallTime) -> String {
     text.get(11..).unwrap_or(&text).to_owned()
 }
 
-/// A change in a line.
+/// Formats a change of the service.
 pub(super) fn change(at: WallTime, change: &Change, color: bool) -> String {
     let stamp = Style::Dim.paint(&clock(at), color);
     match change {
@@ -108,7 +107,7 @@ pub(super) fn change(at: WallTime, change: &Change, color: bool) -> String {
     }
 }
 
-/// The service in one line.
+/// Formats the service's status line.
 pub(super) fn service(service: &Service, now: WallTime, color: bool) -> String {
     let ms = now.0.saturating_sub(service.since.0);
     let mut text = match &service.by {

@@ -1,7 +1,8 @@
-//! The service as its client sees it: who answers, since when, and how long nobody did.
+//! Measures the demo service from a client's view: which server responds, since when, and how long outages
+//! last.
 //!
-//! [`Tracker`] only computes; [`watch`] asks, from a thread of its own, so that nothing that the
-//! lab does makes an outage look longer.
+//! [`Tracker`] is pure logic. [`watch`] polls from its own thread, so that the lab's other work cannot
+//! lengthen a measured outage.
 
 use std::{
     io::{self, Read as _, Write as _},
@@ -16,70 +17,64 @@ use tokio::sync::{mpsc, watch};
 
 use crate::app::wall_now;
 
-/// Between two questions.
+/// Polling interval.
 const EVERY: Duration = Duration::from_millis(10);
-/// A question that is not answered in this time is asked again.
+/// Timeout of one request.
 const PATIENCE: Duration = Duration::from_millis(200);
-/// No answer is longer.
+/// Maximum size of a response, in bytes.
 const LONGEST_ANSWER: u64 = 4096;
 
-/// Who answered.
+/// The instance that responded.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Answer {
-    /// The server.
     pub(super) server: String,
-    /// The service's process: another one is another start.
+    /// A different pid means that the service was restarted.
     pub(super) pid: u32,
 }
 
-/// A time without answers that is over.
+/// A past outage.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Outage {
-    /// From the last answer to the next one, milliseconds.
+    /// Milliseconds from the last response to the next one.
     pub(super) ms: u64,
-    /// Who had answered before.
+    /// The server that responded before.
     pub(super) from: String,
-    /// Who answered then.
+    /// The server that responded afterwards.
     pub(super) to: String,
-    /// When it was over.
     pub(super) ended: WallTime,
 }
 
-/// How the service is.
+/// The service's current status.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Service {
-    /// Who answers, or answered last.
+    /// The instance that responded last.
     pub(super) by: Option<Answer>,
-    /// The last question was answered.
+    /// Whether the last request succeeded.
     pub(super) up: bool,
-    /// Since when it is up or down.
+    /// When `up` or the instance last changed.
     pub(super) since: WallTime,
-    /// The last time without answers.
     pub(super) last_outage: Option<Outage>,
 }
 
-/// What changed.
+/// A change in the service's availability.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "event")]
 pub(super) enum Change {
-    /// Answered for the first time.
+    /// The first response.
     #[serde(rename = "service_up")]
-    Up {
-        /// By whom.
-        server: String,
-    },
-    /// Not answered any more.
+    Up { server: String },
+    /// Responses have stopped.
     #[serde(rename = "service_down")]
     Down {
-        /// Who answered last.
+        /// The server that responded last.
         server: String,
     },
-    /// Answered again, or by another instance.
+    /// Responses have resumed, or come from another instance.
     #[serde(rename = "service_back")]
     Back(Outage),
 }
 
-/// Turns answers into what changed.
+/// Derives changes from probe results.
 #[derive(Debug, Default)]
 pub(super) struct Tracker {
     last_answer: Option<Instant>,
@@ -87,7 +82,7 @@ pub(super) struct Tracker {
 }
 
 impl Tracker {
-    /// One question's outcome, known at `now`.
+    /// Processes the result of one probe, which completed at `now`.
     pub(super) fn on(&mut self, outcome: Option<Answer>, now: Instant, wall: WallTime) -> Option<Change> {
         let Some(answer) = outcome else {
             if !self.service.up {
@@ -115,11 +110,11 @@ impl Tracker {
     }
 }
 
-/// What the client sees: how the service is, and what changed when.
+/// The service's current status, and the stream of its changes.
 pub(super) type Watched = (watch::Receiver<Service>, mpsc::UnboundedReceiver<(WallTime, Change)>);
 
-/// Asks until nobody wants to know any more. Always a new connection: an old one would show
-/// nothing of a new owner.
+/// Polls until the receiver is dropped. Each probe uses a new connection, because an old one would not reach
+/// a new owner.
 pub(super) fn watch(at: SocketAddr) -> io::Result<Watched> {
     let (view, seen) = watch::channel(Service::default());
     let (tell, changes) = mpsc::unbounded_channel();
@@ -140,7 +135,7 @@ pub(super) fn watch(at: SocketAddr) -> io::Result<Watched> {
     Ok((seen, changes))
 }
 
-/// One question.
+/// Probes the service once.
 pub(super) fn ask(at: SocketAddr) -> io::Result<Answer> {
     let mut connection = TcpStream::connect_timeout(&at, PATIENCE)?;
     connection.set_read_timeout(Some(PATIENCE))?;
@@ -148,7 +143,7 @@ pub(super) fn ask(at: SocketAddr) -> io::Result<Answer> {
     write!(connection, "GET / HTTP/1.1\r\nHost: {at}\r\nConnection: close\r\n\r\n")?;
     let mut text = String::new();
     (&connection).take(LONGEST_ANSWER).read_to_string(&mut text)?;
-    // A hundred connections a second must not leave as many waiting for their last packet.
+    // Close with a reset: a hundred connections per second would otherwise pile up in TIME_WAIT.
     SockRef::from(&connection).set_linger(Some(Duration::ZERO))?;
     let (head, body) = text.split_once("\r\n\r\n").ok_or(io::ErrorKind::UnexpectedEof)?;
     if !head.starts_with("HTTP/1.1 200") {
@@ -182,7 +177,7 @@ mod tests {
             ended: WallTime(ended),
         };
         assert_eq!(at(45, Some(("lala", 2))), Some(Change::Back(outage(30, "kiki", "lala", 45))));
-        // Another process between two questions: nobody noticed, but it is worth a line.
+        // A restart between two probes causes no visible outage, but is still reported.
         assert_eq!(at(55, Some(("lala", 3))), Some(Change::Back(outage(10, "lala", "lala", 55))));
         assert_eq!(tracker.service.last_outage.as_ref().unwrap().ms, 10);
         assert!(tracker.service.up && tracker.service.since == WallTime(55));

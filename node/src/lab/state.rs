@@ -1,4 +1,4 @@
-//! What a lab consists of, as `lab.json` keeps it for the verbs in other terminals.
+//! A lab's state, which `lab.json` shares with subcommands in other terminals.
 
 use std::{
     collections::BTreeMap,
@@ -15,19 +15,19 @@ use super::error::LabError;
 
 /// The servers, in the order of the demonstration group.
 pub(super) const SERVERS: [&str; 3] = ["kiki", "lala", "mimi"];
-/// The networks, and the third number of their addresses.
+/// The networks, with the third octet of their addresses.
 pub(super) const NETWORKS: [(&str, u8); 2] = [("interconnect", 1), ("public", 2)];
-/// The last number of the floating address.
+/// The last octet of the floating IP address.
 const FLOATING: u8 = 100;
 
 /// Addresses and ports of a lab: 127.OCTET.NETWORK.SERVER.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Place {
-    /// The second number of all addresses.
+    /// The second octet of all addresses.
     pub(super) octet: u8,
-    /// Where nodes answer; heartbeats have the next one.
+    /// The gRPC port; heartbeats use the next one.
     pub(super) port: u16,
-    /// Where the demonstration service answers.
+    /// The demo service's port.
     pub(super) service_port: u16,
 }
 
@@ -38,45 +38,42 @@ impl Place {
         Ipv4Addr::new(127, self.octet, network, last)
     }
 
-    /// Where servers answer browsers.
+    /// The web manager's port.
     pub(super) fn web_port(self) -> u16 {
         self.port + 2
     }
 
-    /// Where the demonstration service answers, whichever server runs it.
+    /// The demo service's floating address and port.
     pub(super) fn service(self) -> SocketAddr {
         (Ipv4Addr::new(127, self.octet, 2, FLOATING), self.service_port).into()
     }
 }
 
-/// What a lab consists of.
+/// The contents of `lab.json`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct LabState {
-    /// The process that shows the service and whose children the guards are.
+    /// The main process, which is the guards' parent.
     pub(super) process: ProcessId,
-    /// Since when.
     pub(super) began: WallTime,
-    /// Its addresses.
     pub(super) place: Place,
-    /// Its folder is to be kept when it ends.
+    /// Keep the directory when the lab ends.
     #[serde(default)]
     pub(super) keep: bool,
-    /// It has ended, and its folder is kept on purpose.
+    /// The lab has ended, and its directory was kept.
     pub(super) kept: bool,
-    /// Its servers.
     pub(super) servers: BTreeMap<String, ServerPower>,
 }
 
 /// Whether a server has power.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct ServerPower {
-    /// Its guard. With its start time, so that a later process with the number is left alone.
+    /// The guard, identified with its start time so that a reused pid is never signalled.
     pub(super) guard: Option<ProcessId>,
-    /// Since when it is on or off.
+    /// When it was last powered on or off.
     pub(super) since: WallTime,
 }
 
-/// A lab: its folder and what is in it.
+/// A lab's directory and state.
 #[derive(Clone, Debug)]
 pub(super) struct Lab {
     pub(super) folder: PathBuf,
@@ -96,7 +93,7 @@ impl Lab {
         Ok(Some(Self { folder: folder.to_owned(), state }))
     }
 
-    /// Replaces `lab.json` in one step: another terminal may be reading it.
+    /// Replaces `lab.json` atomically: another terminal may be reading it.
     pub(super) fn save(&self) -> Result<(), LabError> {
         let path = self.folder.join("lab.json");
         let temporary = self.folder.join("lab.json.new");
@@ -107,22 +104,22 @@ impl Lab {
         write().map_err(LabError::io(format!("writing {}", path.display())))
     }
 
-    /// A server's data folder.
+    /// A server's data directory.
     pub(super) fn data(&self, server: &str) -> PathBuf {
         self.folder.join(server)
     }
 
-    /// What a server's guard and node say.
+    /// The log of a server's guard and node.
     pub(super) fn log(&self, server: &str) -> PathBuf {
         self.folder.join(format!("{server}.log"))
     }
 
-    /// Which cables of a server are cut. Its path also marks the server's processes.
+    /// The file that lists a server's cut links. Its path also marks the server's processes.
     pub(super) fn cuts(&self, server: &str) -> PathBuf {
         self.folder.join(format!("{server}.cuts"))
     }
 
-    /// Where the lab's own process takes requests.
+    /// The main process's control socket.
     pub(super) fn socket(&self) -> PathBuf {
         self.folder.join("lab.sock")
     }
@@ -133,13 +130,13 @@ impl Lab {
         guard.is_some_and(|guard| guard.open().is_some())
     }
 
-    /// The server of this name, or the nearest one as a hint.
+    /// Validates a server name; the error suggests the closest one.
     pub(super) fn server(&self, name: &str) -> Result<String, LabError> {
         known("server", name, SERVERS)
     }
 }
 
-/// The network of this name, or the nearest one as a hint.
+/// Validates a network name; the error suggests the closest one.
 pub(super) fn network(name: &str) -> Result<String, LabError> {
     known("network", name, NETWORKS.map(|(network, _)| network))
 }

@@ -1,5 +1,5 @@
-//! The lab's own process: forms the cluster, shows the service, does what the verbs ask, and takes
-//! everything down when it ends, however it is asked to.
+//! The lab's main process: forms the cluster, shows the service, serves the subcommands' requests, and shuts
+//! everything down when it is asked to exit.
 
 use std::{
     io,
@@ -30,12 +30,12 @@ use super::{
 };
 use crate::{app::wall_now, cli::output::Style};
 
-/// How often the changing line is looked at.
+/// Refresh interval of the status line.
 const REDRAW: Duration = Duration::from_millis(100);
-/// How long the demonstration may take to answer once the cluster has formed.
+/// How long the demo service may take to respond once the cluster has formed.
 const SERVES_WITHIN: Duration = Duration::from_secs(30);
 
-/// Runs a lab until somebody ends it.
+/// Runs a lab until it is stopped.
 pub(super) fn run(folder: &Path, keep: bool, screen: &mut Screen, hints: &Hints) -> Result<(), LabError> {
     let began = Instant::now();
     let (_lock, _reservation, mut lab) = open(folder, keep)?;
@@ -46,7 +46,7 @@ pub(super) fn run(folder: &Path, keep: bool, screen: &mut Screen, hints: &Hints)
     let ended = runtime.block_on(live(&mut lab, screen, hints, began));
     runtime.shutdown_background();
     screen.end_live();
-    // Before the lock is let go: a verb that waits for it finds nothing of this lab.
+    // Before the lock is released, so that a waiting subcommand finds nothing of this lab.
     let down = take_down(&mut lab, keep);
     let why = ended?;
     down?;
@@ -56,28 +56,28 @@ pub(super) fn run(folder: &Path, keep: bool, screen: &mut Screen, hints: &Hints)
     Ok(())
 }
 
-/// What the operator types next.
+/// The parts of the suggested commands.
 #[derive(Debug)]
 pub(super) struct Hints {
-    /// This program as it was called.
+    /// The name by which this program was invoked.
     pub(super) program: String,
-    /// `lab`, with the folder when it is not the usual one.
+    /// `lab`, with `--dir` if one was given.
     pub(super) lab: String,
 }
 
-/// Makes a folder for a lab that has not begun.
+/// Prepares the directory for a new lab.
 fn open(folder: &Path, keep: bool) -> Result<(Lock, Reservation, Lab), LabError> {
     folder::make(folder)?;
     let taken = |what| LabError::Taken { what, place: folder.to_owned() };
-    let lock = Lock::make(folder)?.ok_or_else(|| taken("a lab runs already"))?;
+    let lock = Lock::make(folder)?.ok_or_else(|| taken("a lab is already running"))?;
     if let Some(before) = Lab::load(folder)? {
         if before.state.kept {
             return Err(taken("a lab was kept"));
         }
         if SERVERS.iter().any(|server| before.is_on(server)) {
-            return Err(taken("servers still run of a lab whose own process was killed"));
+            return Err(taken("servers of a lab whose main process was killed are still running"));
         }
-        // It ended with the machine: nothing of it runs, and nobody asked for it to be kept.
+        // Left over from before a reboot: nothing runs, and it was not meant to be kept.
         for server in SERVERS {
             power::off(&before, server)?;
         }
@@ -107,7 +107,7 @@ fn open(folder: &Path, keep: bool) -> Result<(Lock, Reservation, Lab), LabError>
     }
 }
 
-/// Everything of every server, at once.
+/// Powers all servers off in parallel, then removes or keeps the directory.
 pub(super) fn take_down(lab: &mut Lab, keep: bool) -> Result<(), LabError> {
     let ended: Vec<Result<(), LabError>> = std::thread::scope(|scope| {
         let lab = &*lab;
@@ -125,14 +125,14 @@ pub(super) fn take_down(lab: &mut Lab, keep: bool) -> Result<(), LabError> {
     lab.save()
 }
 
-/// Forms the cluster and serves until the lab is to end; why that is.
+/// Forms the cluster and serves requests until a signal arrives; returns the reason for exiting.
 async fn live(
     lab: &mut Lab,
     screen: &mut Screen,
     hints: &Hints,
     began: Instant,
 ) -> Result<&'static str, LabError> {
-    // Before the first server starts: from here on nothing ends this process in between.
+    // Install the handlers before the first server starts, so that no signal skips the cleanup.
     let mut signals = Signals::new().map_err(LabError::io("signals"))?;
     let (ends, mut ended) = mpsc::unbounded_channel();
     introduce(lab, screen);
@@ -174,7 +174,7 @@ async fn live(
     }
 }
 
-/// A change of the service, for programs.
+/// A change of the service, as a JSON event.
 #[derive(Serialize)]
 struct Seen {
     at: WallTime,
@@ -182,7 +182,7 @@ struct Seen {
     change: service::Change,
 }
 
-/// What asks this process to end.
+/// The signals that end the lab.
 struct Signals {
     interrupt: Signal,
     terminate: Signal,
@@ -210,7 +210,7 @@ impl Signals {
     }
 }
 
-/// One request of a verb in another terminal.
+/// Serves one request from a subcommand.
 async fn serve(
     lab: &mut Lab,
     screen: &mut Screen,
@@ -223,7 +223,7 @@ async fn serve(
         Response::Service(seen.borrow().clone())
     } else {
         let at = wall_now();
-        // The client that measures has a thread of its own: this may take its time.
+        // This may block: the service is measured from another thread.
         match control::perform(lab, &request, ends) {
             Ok(done) => {
                 let stamp = Style::Dim.paint(&screen::clock(at), screen.color());
@@ -237,7 +237,7 @@ async fn serve(
     control::answer(&mut stream, &response).await;
 }
 
-/// A guard has ended. When the lab did not do it, that is worth a line.
+/// Reports a guard's exit, unless the lab killed it.
 fn tell_end(lab: &mut Lab, screen: &mut Screen, ended: &GuardEnded) -> Result<(), LabError> {
     let GuardEnded { server, pid, how, in_order } = ended;
     let log = lab.log(server);
@@ -249,9 +249,9 @@ fn tell_end(lab: &mut Lab, screen: &mut Screen, ended: &GuardEnded) -> Result<()
     let text = if *in_order {
         *power = ServerPower { guard: None, since: at };
         lab.save()?;
-        format!("{server} has stopped in order")
+        format!("{server} has stopped cleanly")
     } else {
-        format!("the guard of {server} has ended ({how}); its log is {}", log.display())
+        format!("the guard of {server} has exited ({how}); its log is {}", log.display())
     };
     let stamp = Style::Dim.paint(&screen::clock(at), screen.color());
     let value =
@@ -277,11 +277,11 @@ fn suggest(lab: &Lab, screen: &mut Screen, hints: &Hints, server: &str) {
     let other = SERVERS.iter().find(|name| **name != server).unwrap_or(&SERVERS[0]);
     let data = lab.data(other);
     let verbs = [
-        (format!("{word} kill {server}"), "the power of the server that serves fails"),
-        (format!("{word} start {server}"), "... and is back"),
-        (format!("{word} cut {server}"), "its cables are cut (only one: cut NAME public)"),
-        (format!("{word} heal"), "... and plugged in again"),
-        (format!("{word} status"), "how the cluster sees itself"),
+        (format!("{word} kill {server}"), "power off the active server"),
+        (format!("{word} start {server}"), "... and power it on again"),
+        (format!("{word} cut {server}"), "cut its links (only one: cut NAME public)"),
+        (format!("{word} heal"), "... and restore them"),
+        (format!("{word} status"), "show the cluster's status"),
         (format!("{word} down"), "take everything down; Ctrl-C here does the same"),
     ];
     let width = verbs.iter().map(|(verb, _)| verb.len()).max().unwrap_or(0);
@@ -291,7 +291,7 @@ fn suggest(lab: &Lab, screen: &mut Screen, hints: &Hints, server: &str) {
     }
     let data = data.display();
     text.push_str(&format!(
-        "Every other command works with the folder of a server:\n  {program} --data {data} group move demo\n\
+        "Every other command works with a server's data directory:\n  {program} --data {data} group move demo\n\
          and this prints a link for your browser:\n  {program} --data {data} web login\n"
     ));
     screen.say(&text);

@@ -23,26 +23,26 @@ use crate::{
     cli::output::{Output, Style},
 };
 
-/// How long the lab's own process may take to end; after that it is killed.
+/// How long the main process may take to exit before it is killed.
 const ENDS_WITHIN: Duration = Duration::from_secs(8);
 
-/// The lab there.
+/// Loads the running lab in a directory.
 fn find(folder: &Path) -> Result<Lab, LabError> {
     Lab::load(folder)?.filter(|lab| !lab.state.kept).ok_or_else(|| LabError::None(folder.to_owned()))
 }
 
-/// Has something done, and says so.
+/// Performs a request and prints the result.
 pub(super) fn request(folder: &Path, out: Output, request: &Request) -> Result<(), AppError> {
     let done = control::request(&mut find(folder)?, request)?;
     out.show(&done.event, |_| done.text)
 }
 
-/// The cluster through a server that runs, what the lab did to its servers, and the service.
+/// Shows the injected faults, the service, and the cluster's status from a running server.
 pub(super) fn status(folder: &Path, out: Output) -> Result<(), AppError> {
     let lab = find(folder)?;
     let seen = control::service(&lab);
     let answer = service::ask(lab.state.place.service()).ok();
-    // Who is cut off answers too, but knows less.
+    // Prefer connected servers: one that is cut off has stale state.
     let mut servers: Vec<&str> = SERVERS.into_iter().filter(|server| lab.is_on(server)).collect();
     servers.sort_by_key(|server| !cables::cut_networks(&lab, server).is_empty());
     let cluster = servers.iter().find_map(|server| cluster(&lab, server, out));
@@ -80,13 +80,13 @@ pub(super) fn status(folder: &Path, out: Output) -> Result<(), AppError> {
     })
 }
 
-/// What is not as it was in the beginning.
+/// Describes a server's fault, if it has one.
 fn deed(lab: &Lab, server: &str) -> Option<String> {
     let power = lab.state.servers.get(server)?;
     if !lab.is_on(server) {
         return Some(match power.guard {
             None => format!("{server} is off, for {}", screen::span(since_ms(power.since))),
-            Some(_) => format!("{server}: its guard has ended; see {}", lab.log(server).display()),
+            Some(_) => format!("{server}: its guard has exited; see {}", lab.log(server).display()),
         });
     }
     match &cables::cut_networks(lab, server)[..] {
@@ -113,9 +113,8 @@ fn cluster(lab: &Lab, server: &str, out: Output) -> Option<String> {
     output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
-/// Takes everything down: through the lab's own process where there is one, so that its terminal is
-/// left in order, and without it otherwise. The folder stays where that was asked for, until this is said of a
-/// lab that is down already.
+/// Shuts the lab down: through the main process if it runs, so that its terminal is restored, and directly
+/// otherwise. A directory that is to be kept is removed only by a second `down`.
 pub(super) fn down(folder: &Path, out: Output) -> Result<(), AppError> {
     let Some(lab) = Lab::load(folder)? else {
         return Err(LabError::None(folder.to_owned()).into());
@@ -123,7 +122,7 @@ pub(super) fn down(folder: &Path, out: Output) -> Result<(), AppError> {
     let keep = lab.state.keep && !lab.state.kept;
     if lab.state.process.open().is_some() {
         lab.state.process.signal(Signal::TERM);
-        // Suspended, it would not hear that.
+        // A suspended process would not handle the signal.
         lab.state.process.signal(Signal::CONT);
     }
     let mut lock = Lock::take_within(folder, ENDS_WITHIN)?;
@@ -131,7 +130,7 @@ pub(super) fn down(folder: &Path, out: Output) -> Result<(), AppError> {
         lab.state.process.signal(Signal::KILL);
         lock = Lock::take_within(folder, ENDS_WITHIN)?;
     }
-    // What is left: of a lab that was killed, or kept.
+    // Clean up after a lab that was killed or kept.
     let left = match lock {
         Some(_) => Lab::load(folder)?,
         None => None,
@@ -140,6 +139,6 @@ pub(super) fn down(folder: &Path, out: Output) -> Result<(), AppError> {
         up::take_down(&mut lab, keep)?;
     }
     let value = json!({ "event": "down", "folder": folder, "kept": keep });
-    let rest = if keep { "is kept; the same once more removes it" } else { "is removed" };
+    let rest = if keep { "is kept; repeat this command to remove it" } else { "is removed" };
     out.show(&value, |_| format!("everything is down, {} {rest}", folder.display()))
 }

@@ -1,4 +1,4 @@
-//! The links: made where nothing else is, and only these taken away again.
+//! Installs and removes the symlinks of the compatibility commands, without touching other files.
 
 use std::{
     env, fs, io,
@@ -11,14 +11,14 @@ use serde::Serialize;
 use super::FACES;
 use crate::{app::AppError, cli::Context};
 
-/// What became of each name.
+/// The outcome for each command name.
 #[derive(Debug, Default, PartialEq, Eq, Serialize)]
 struct Done {
-    /// Links that were made, or taken away.
+    /// Links that were created or removed.
     done: Vec<&'static str>,
-    /// Links that were there already.
+    /// Links that already existed.
     there: Vec<&'static str>,
-    /// Names that were left alone, with why.
+    /// Names that were skipped, with the reason.
     left: Vec<(&'static str, String)>,
 }
 
@@ -30,12 +30,12 @@ pub(super) fn install(context: &Context, folder: &Path, program: Option<PathBuf>
     let path = env::var_os("PATH").unwrap_or_default();
     let elsewhere: Vec<PathBuf> = env::split_paths(&path).collect();
     let done = make(folder, &program, &elsewhere).map_err(|error| at(folder, &error))?;
-    context.out.show(&done, |done| said(done, "made", folder))
+    context.out.show(&done, |done| said(done, "created", folder))
 }
 
 pub(super) fn remove(context: &Context, folder: &Path) -> Result<(), AppError> {
     let done = take_away(folder).map_err(|error| at(folder, &error))?;
-    context.out.show(&done, |done| said(done, "taken away", folder))
+    context.out.show(&done, |done| said(done, "removed", folder))
 }
 
 fn at(folder: &Path, error: &io::Error) -> AppError {
@@ -52,8 +52,8 @@ fn make(folder: &Path, program: &Path, elsewhere: &[PathBuf]) -> io::Result<Done
         } else if fs::symlink_metadata(&link).is_ok() && !is_ours(&link) {
             done.left.push((name, format!("{} is not Tasuki's", link.display())));
         } else if let Some(other) = other(name, folder, elsewhere) {
-            // A link must not stand before the real command.
-            done.left.push((name, format!("there is {} already", other.display())));
+            // A link must not shadow the real command.
+            done.left.push((name, format!("{} already exists", other.display())));
         } else {
             if is_ours(&link) {
                 fs::remove_file(&link)?;
@@ -80,12 +80,12 @@ fn take_away(folder: &Path) -> io::Result<Done> {
     Ok(done)
 }
 
-/// A link to a program called `tasuki`, wherever that is, or was.
+/// Whether this is a symlink to a file named `tasuki`, even a dangling one.
 fn is_ours(link: &Path) -> bool {
     fs::read_link(link).is_ok_and(|to| to.file_name().is_some_and(|name| name == "tasuki"))
 }
 
-/// Another program of this name that the shell finds.
+/// Another executable of this name on the `PATH`.
 fn other(name: &str, folder: &Path, elsewhere: &[PathBuf]) -> Option<PathBuf> {
     let here = fs::canonicalize(folder).ok();
     let found =
@@ -104,9 +104,9 @@ fn said(done: &Done, what: &str, folder: &Path) -> String {
     if !done.there.is_empty() {
         lines.push(format!("already there: {}", done.there.join(", ")));
     }
-    lines.extend(done.left.iter().map(|(name, why)| format!("{name} is left as it is: {why}")));
+    lines.extend(done.left.iter().map(|(name, why)| format!("{name} was skipped: {why}")));
     if lines.is_empty() {
-        lines.push(format!("{} has no link of Tasuki", folder.display()));
+        lines.push(format!("{} contains no Tasuki links", folder.display()));
     }
     lines.join("\n")
 }

@@ -1,5 +1,6 @@
-//! `tasuki faces install | remove | list | run`: the commands that operators of other clusters know, as other names of
-//! this program. A folder a family; each command is a thin skin over the client.
+//! `tasuki faces` (alias `compat`): CLUSTERPRO and Oracle Clusterware compatibility commands, which are
+//! symlinks to this program. Each product has a directory, and each command is a thin wrapper around the
+//! client.
 
 mod clp;
 mod crs;
@@ -21,34 +22,34 @@ use crate::app::{AppError, error::Exit};
 /// `tasuki faces …`
 #[derive(Debug, Subcommand)]
 pub enum FacesVerb {
-    /// Make links to this program in a folder, one for each command
+    /// Create a symlink to this program for each compatibility command
     Install {
-        /// The folder; it is made if it is not there
+        /// Directory for the links; it is created if necessary
         #[arg(value_name = "DIR")]
         folder: PathBuf,
-        /// Where the links point to (default: this program)
+        /// Target of the links (default: this program)
         #[arg(long, value_name = "FILE")]
         program: Option<PathBuf>,
     },
-    /// Take these links out of a folder again, and nothing else
+    /// Remove these links from a directory; other files are not touched
     Remove {
-        /// The folder
+        /// Directory with the links
         #[arg(value_name = "DIR")]
         folder: PathBuf,
     },
-    /// Each command with what it does
+    /// List the compatibility commands
     List,
-    /// Do what a command does, without a link
+    /// Run a compatibility command without a link
     Run {
         /// The command
         name: String,
-        /// What it is told
+        /// Its arguments
         #[arg(trailing_var_arg = true, allow_hyphen_values = true, value_name = "WORDS")]
         words: Vec<String>,
     },
 }
 
-/// Whose operators know a command.
+/// The product that a command comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 enum Family {
@@ -57,7 +58,7 @@ enum Family {
 }
 
 impl Family {
-    /// The page that says what each of its commands was, and is here.
+    /// The manual page that maps its commands to Tasuki's.
     fn page(self) -> &'static str {
         match self {
             Self::Clusterpro => "from-clusterpro.md",
@@ -66,7 +67,7 @@ impl Family {
     }
 }
 
-/// A command.
+/// A compatibility command.
 #[derive(Clone, Copy, Debug, Serialize)]
 struct Face {
     name: &'static str,
@@ -82,34 +83,33 @@ const fn crs(name: &'static str, about: &'static str) -> Face {
     Face { name, family: Family::Oracle, about }
 }
 
-/// All of them.
 const FACES: &[Face] = &[
-    clp("clpstat", "how servers, heartbeats, groups and monitors are"),
+    clp("clpstat", "show the status of servers, heartbeats, groups and monitors"),
     clp("clpcl", "start, stop, suspend and resume the cluster"),
     clp("clpgrp", "start, stop and move groups"),
-    clp("clprsc", "start and stop resources outside groups; say where one runs"),
+    clp("clprsc", "start and stop resources outside groups; show where one runs"),
     clp("clpdown", "shut this server down, or reboot it"),
     clp("clpstdn", "shut all servers down, or reboot them"),
     clp("clpmonctrl", "suspend and resume monitors"),
-    clp("clpmdstat", "how mirrored disks are"),
-    clp("clpmdctrl", "bring copies of a mirrored disk up to date"),
-    clp("clpcfctrl", "make a file the configuration of all servers, or fetch it"),
+    clp("clpmdstat", "show the status of mirrored disks"),
+    clp("clpmdctrl", "resync the replicas of a mirrored disk"),
+    clp("clpcfctrl", "push a configuration to all servers, or fetch it"),
     clp("clplogcmd", "write a line into the log, from a script"),
     clp("clplogcc", "gather the logs of all servers in one archive"),
-    clp("clplcnsc", "says that no licence is needed"),
-    clp("clplcnc", "says that no licence is needed"),
+    clp("clplcnsc", "report that no licence is needed"),
+    clp("clplcnc", "report that no licence is needed"),
     clp("clp_ora10mon", "watch a database in the foreground"),
-    crs("crsctl", "resources, and the parts of the cluster on each server"),
-    crs("srvctl", "addresses, listeners and services"),
-    crs("olsnodes", "the servers"),
-    crs("oifcfg", "the networks"),
-    crs("ocrconfig", "backups of the registry"),
-    crs("ocrcheck", "whether the registry is whole"),
-    crs("ocrdump", "what is in the registry"),
-    crs("crs_stat", "says what took its place"),
+    crs("crsctl", "manage resources and each server's cluster stack"),
+    crs("srvctl", "manage addresses, listeners and services"),
+    crs("olsnodes", "list the servers"),
+    crs("oifcfg", "list the networks"),
+    crs("ocrconfig", "back up and restore the registry"),
+    crs("ocrcheck", "check the registry's integrity"),
+    crs("ocrdump", "dump the registry's contents"),
+    crs("crs_stat", "name the command that replaces it"),
 ];
 
-/// Whether this program does something when it is called by this name.
+/// Whether `name` is a compatibility command.
 #[must_use]
 pub fn knows(name: &str) -> bool {
     FACES.iter().any(|face| face.name == name)
@@ -122,7 +122,7 @@ pub(super) async fn perform(context: &Context, verb: FacesVerb) -> Result<ExitCo
         FacesVerb::List => context.out.show(&FACES, |faces| {
             let row = |face: &Face| vec![Cell::new(face.name, Style::Bold), face.about.into()];
             let rows: Vec<Vec<Cell>> = faces.iter().map(row).collect();
-            table(&["COMMAND", "WHAT IT DOES"], &rows, context.out.color)
+            table(&["COMMAND", "DESCRIPTION"], &rows, context.out.color)
         })?,
         FacesVerb::Run { name, words } => return run(context, &name, &words).await,
     }
@@ -132,10 +132,11 @@ pub(super) async fn perform(context: &Context, verb: FacesVerb) -> Result<ExitCo
 async fn run(context: &Context, name: &str, words: &[String]) -> Result<ExitCode, AppError> {
     let Some(face) = FACES.iter().find(|face| face.name == name) else {
         let known: Vec<&str> = FACES.iter().map(|face| face.name).collect();
-        return Err(AppError::Invalid(format!("{name} is none of {}", known.join(", "))));
+        return Err(AppError::Invalid(format!("{name} is not one of {}", known.join(", "))));
     };
     if words.first().is_some_and(|word| word == "--help" || word == "-help") {
-        let text = format!("{name}: {}\n\nIts words are in docs/{}", face.about, face.family.page());
+        let text =
+            format!("{name}: {}\n\nIts options are described in docs/{}", face.about, face.family.page());
         context.out.text(&text)?;
         return Ok(ExitCode::SUCCESS);
     }
@@ -145,11 +146,11 @@ async fn run(context: &Context, name: &str, words: &[String]) -> Result<ExitCode
     }
 }
 
-/// Something that a command could be told and that says nothing here, with what to use for it.
+/// The error for an unsupported command or option, with its replacement.
 fn instead(said: &str, remedy: &str) -> AppError {
     AppError::Coded {
         code: "TSK-1661".to_owned(),
-        message: format!("`{said}` says nothing here"),
+        message: format!("`{said}` is not supported"),
         remedy: remedy.to_owned(),
         exit: Exit::Usage,
     }

@@ -1,4 +1,4 @@
-//! This machine's node, as a service that its operators start.
+//! Starts this machine's node through systemd.
 
 use std::{
     process::{Command, Stdio},
@@ -13,13 +13,13 @@ use crate::{
     client::{Client, NODE_GONE},
 };
 
-/// Between two looks.
+/// Polling interval.
 const BEAT: Duration = Duration::from_millis(200);
 
-/// A connection to the node, which is started if it does not run; whether it was.
+/// Connects to the node, starting it first if necessary; the flag tells whether it was started.
 ///
 /// # Errors
-/// It cannot be reached, and not be started.
+/// When the node is unreachable and cannot be started.
 pub(super) async fn begin(context: &Context) -> Result<(Client, bool), AppError> {
     let unreachable = match context.connect().await {
         Err(error) if error.exit() == Exit::Unreachable && context.options.address.is_none() => error,

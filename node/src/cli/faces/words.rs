@@ -1,28 +1,27 @@
-//! What is typed behind the name of a command, as these commands read it: long words behind one dash, and values that
-//! may be missing.
+//! The argument parser of the compatibility commands, which have single-dash long options and optional
+//! values.
 
 use super::instead;
 use crate::app::AppError;
 
-/// What a command understands.
+/// The options that a command accepts.
 pub(super) struct Known {
-    /// Its name.
     pub command: &'static str,
-    /// Its flags: `-f|--force` stands alone, a value follows `-h=`, and one may follow `-a?`.
+    /// `-f|--force` takes no value, `-h=` requires one, and `-a?` takes an optional one.
     pub flags: &'static [&'static str],
-    /// Flags that say nothing here, with what to use.
+    /// Unsupported flags, each with its replacement.
     pub instead: &'static [(&'static str, &'static str)],
 }
 
-/// What it was told.
+/// Parsed arguments.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Given {
     flags: Vec<(&'static str, Option<String>)>,
-    /// What belongs to no flag.
+    /// Positional arguments.
     pub rest: Vec<String>,
 }
 
-/// What follows a flag.
+/// Whether a flag takes a value.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Follows {
     Nothing,
@@ -31,10 +30,10 @@ enum Follows {
 }
 
 impl Known {
-    /// Reads it.
+    /// Parses the arguments.
     ///
     /// # Errors
-    /// A flag that the command does not have, or one without its value.
+    /// On an unknown flag, or a missing value.
     pub fn read(&self, words: &[String]) -> Result<Given, AppError> {
         let mut given = Given::default();
         let mut words = words.iter().peekable();
@@ -75,7 +74,7 @@ impl Known {
         })
     }
 
-    /// Several flags of one letter behind one dash: `-sa`.
+    /// Splits combined one-letter flags: `-sa`.
     fn letters(&self, word: &str) -> Option<Vec<&'static str>> {
         let letters = word.strip_prefix('-').filter(|letters| !letters.starts_with('-'))?;
         let flag = |letter: char| {
@@ -101,20 +100,20 @@ impl Given {
         self.flags.iter().any(|(given, _)| *given == flag)
     }
 
-    /// What follows a flag.
+    /// A flag's value.
     pub fn value(&self, flag: &str) -> Option<&str> {
         self.flags.iter().find(|(given, _)| *given == flag)?.1.as_deref()
     }
 
-    /// What follows a flag that may be given several times.
+    /// All values of a repeatable flag.
     pub fn values(&self, flag: &str) -> impl Iterator<Item = &str> {
         self.flags.iter().filter(move |(given, _)| *given == flag).filter_map(|(_, value)| value.as_deref())
     }
 
-    /// The one of these flags that is given.
+    /// The one flag of `flags` that is given.
     ///
     /// # Errors
-    /// None is, or more than one.
+    /// When none or several are given.
     pub fn one_of(&self, command: &str, flags: &[&'static str]) -> Result<&'static str, AppError> {
         let given: Vec<&'static str> = flags.iter().copied().filter(|flag| self.has(flag)).collect();
         match given.as_slice() {
@@ -167,7 +166,7 @@ mod tests {
         let other = read("--sync").unwrap_err();
         assert_eq!(
             (other.to_string().as_str(), other.remedy()),
-            ("`clpgrp --sync` says nothing here", "leave it out")
+            ("`clpgrp --sync` is not supported", "leave it out")
         );
     }
 

@@ -1,7 +1,8 @@
 //! `clpcl`, `clpdown` and `clpstdn`.
 //!
-//! Stopping the cluster stops its main service there, with the groups, while those beside it go on. Here a server is on
-//! standby then, and its node goes on: so all of them can be started from any one.
+//! In CLUSTERPRO, stopping the cluster stops its main service and the groups, while auxiliary services keep
+//! running. Tasuki puts the server on standby and keeps its node running, so that any server can start all of
+//! them again.
 
 use std::{process::ExitCode, time::Duration};
 
@@ -49,7 +50,7 @@ const CONTROL: Known = Known {
     instead: &[("--web", NODE), ("--alert", NODE), ("--ib", NODE), ("--api", NODE)],
 };
 const NODE: &str =
-    "it is a part of the node: `systemctl restart tasuki` restarts it, and moves this server's groups";
+    "it is part of the node: `systemctl restart tasuki` restarts it, and moves this server's groups";
 const POWER: Known = Known {
     command: "clpdown",
     flags: &["-r", "-h="],
@@ -60,14 +61,14 @@ const POWER_ALL: Known = Known {
     flags: &["-r"],
     instead: &[
         ("-d", "`tasuki cluster shutdown --yes` leaves the machines as they are"),
-        ("-h", "leave it out: it is said for all servers"),
+        ("-h", "omit it: the command applies to all servers"),
     ],
 };
 
-/// Between two looks.
+/// Polling interval.
 const BEAT: Duration = Duration::from_millis(200);
 
-/// Who is started or stopped.
+/// The servers that a command applies to.
 enum Whom {
     Here,
     Server(ServerName),
@@ -145,19 +146,19 @@ async fn start(context: &Context, whom: &Whom) -> Result<(), AppError> {
             }
         }
     }
-    // Only its machine can start a node.
+    // A node can be started only on its own machine.
     let down =
         servers.iter().find(|server| matches!(server.state, ServerState::Down | ServerState::NotJoined));
     down.map_or(Ok(()), |server| Err(Refusal::ServerDown(server.name.clone()).into()))
 }
 
-/// Puts servers on standby with everything that runs there, and says which.
+/// Puts servers on standby, stopping everything on them; returns their names.
 async fn stop(context: &Context, whom: &Whom) -> Result<Vec<ServerName>, AppError> {
     let client = context.connect().await?;
     let status = client.cluster_status().await?;
     let up = whom.among(&status)?.into_iter().filter(|server| server.state == ServerState::Up);
     let servers: Vec<ServerName> = up.map(|server| server.name.clone()).collect();
-    // Groups would move from one to the next otherwise, until the last has stopped.
+    // Suspend first, or groups would move from server to server until the last has stopped.
     let at_once = servers.len() > 1 && status.mode != ModeName::Stopping;
     if at_once && status.mode == ModeName::Running {
         client.cluster_suspend().await?;
@@ -171,7 +172,7 @@ async fn stop(context: &Context, whom: &Whom) -> Result<Vec<ServerName>, AppErro
     }
     if at_once && let Err(error) = client.cluster_resume().await {
         return Err(AppError::Failed(format!(
-            "{error}; the cluster is suspended still, and nothing fails over: `clpcl --resume` ends that"
+            "{error}; the cluster is still suspended, and nothing fails over: run `clpcl --resume`"
         )));
     }
     told.map(|()| servers)

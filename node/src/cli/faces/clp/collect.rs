@@ -12,7 +12,8 @@ use crate::{
 
 const COLLECT: Known = Known {
     command: "clplogcc",
-    // A kind (`-t type1`) and a number of old system logs (`-r 2`) are taken: everything is collected in any case.
+    // The type (`-t type1`) and the number of old system logs (`-r 2`) are accepted and ignored: everything
+    // is collected.
     flags: &["-n=", "-o=", "-t=", "-r=", "-l"],
     instead: &[("-h", "`tasuki log collect --address SERVER` asks the node of another server")],
 };
@@ -23,7 +24,7 @@ pub(super) async fn perform(context: &Context, words: &[String]) -> Result<(), A
         return Err(AppError::Invalid(format!("clplogcc does not know {word:?}")));
     }
     let servers = given.values("-n").map(ServerName::new).collect();
-    // As there, everything that is kept.
+    // Like CLUSTERPRO, collect everything that is kept.
     let wanted = Wanted { since: WallTime(0), servers, here: given.has("-l") };
     collect(context, given.value("-o").map(PathBuf::from), wanted).await?;
     succeeded(context)

@@ -22,13 +22,13 @@ const DELIVER: Known = Known {
     command: "clpcfctrl",
     flags: &["--push", "--pull", "-l", "-w", "-x=", "--force"],
     instead: &[
-        ("--nocheck", "leave it out: nothing is delivered that a server cannot work with"),
-        ("-p", "leave it out: the port is in the configuration"),
-        ("--dpush", "`tasuki config push FILE` makes a file the configuration"),
-        ("--compat", "`tasuki config check FILE` finds mistakes in a file"),
+        ("--nocheck", "omit it: every server always validates a configuration"),
+        ("-p", "omit it: the port is in the configuration"),
+        ("--dpush", "`tasuki config push FILE` applies a configuration file"),
+        ("--compat", "`tasuki config check FILE` validates a configuration file"),
     ],
 };
-/// What the file may be called in its folder.
+/// The accepted file names in the `-x` directory.
 const NAMES: [&str; 3] = ["clp.conf", "clf.conf", "cluster.toml"];
 
 pub(super) async fn perform(context: &Context, words: &[String]) -> Result<(), AppError> {
@@ -37,7 +37,7 @@ pub(super) async fn perform(context: &Context, words: &[String]) -> Result<(), A
     let Some(folder) = given.value("-x").map(Path::new) else {
         return Err(instead(
             &format!("clpcfctrl {verb} without -x"),
-            "no floppy disk is read: name the folder of the file with -x DIR",
+            "floppy disks are not supported: name the file's directory with -x DIR",
         ));
     };
     if verb == "--pull" {
@@ -45,7 +45,7 @@ pub(super) async fn perform(context: &Context, words: &[String]) -> Result<(), A
     }
     let file = file_in(folder)?;
     let loaded = config::load(context, &file)?;
-    // As the command does, it asks nobody.
+    // Like the original command, this never prompts.
     let push = config::push_file(context, &file, false, true).await?;
     context.out.show(&push, |push| answer(&loaded.config, push))
 }

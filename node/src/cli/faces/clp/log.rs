@@ -1,4 +1,4 @@
-//! `clplogcmd`, which scripts of resources call: the line goes to the system's log, and to what the resource printed.
+//! `clplogcmd`, which resource scripts call: writes a line to syslog and to the resource's output.
 
 use std::{env, os::unix::net::UnixDatagram, path::Path};
 
@@ -12,15 +12,15 @@ const WRITE: Known = Known {
     flags: &["-m=", "-l=", "-i=", "--syslog", "--alert", "--mail", "--trap"],
     instead: &[],
 };
-/// Where the system's log listens.
+/// The syslog socket.
 const LOG: &str = "/dev/log";
-/// The facility of services, in the numbers of syslog.
+/// The syslog facility `daemon`.
 const DAEMON: u8 = 3 << 3;
 
 pub(super) fn write(context: &Context, words: &[String]) -> Result<(), AppError> {
     let given = WRITE.read(words)?;
     let Some(text) = given.value("-m") else {
-        return Err(AppError::Invalid("clplogcmd needs -m and what to write".to_owned()));
+        return Err(AppError::Invalid("clplogcmd needs -m and a message".to_owned()));
     };
     let (word, severity) = match given.value("-l").unwrap_or("INFO").to_uppercase().as_str() {
         "ERR" | "ERROR" => ("ERROR", 3),
@@ -29,14 +29,14 @@ pub(super) fn write(context: &Context, words: &[String]) -> Result<(), AppError>
         other => return Err(AppError::Invalid(format!("clplogcmd -l takes INFO, WARN or ERR, not {other}"))),
     };
     let text = harmless(text, false);
-    // What a resource's program prints is kept by its server, and read from all of them.
+    // A resource's output is stored by its server, and readable from any server.
     let in_script = env::var_os(MARK).is_some();
     if in_script {
         eprintln!("{word} {text}");
     }
     let sent = send(Path::new(LOG), DAEMON | severity, &text);
     match sent {
-        // A container may have no such log.
+        // A container may have no syslog.
         Err(error) if !in_script => Err(AppError::File(format!("{LOG}: {error}"))),
         _ => context.out.text("Command succeeded."),
     }

@@ -23,10 +23,10 @@ const STATUS: Known = Known {
     instead: &[
         ("-c", "`tasuki mirror detail DISK` shows its areas"),
         ("--connect", "`tasuki mirror detail DISK` shows its areas"),
-        ("-a", "`tasuki mirror detail DISK` shows who has it open"),
-        ("--active", "`tasuki mirror detail DISK` shows who has it open"),
-        ("-p", "`tasuki mirror detail DISK` shows everything there is"),
-        ("--perf", "`tasuki mirror detail DISK` shows everything there is"),
+        ("-a", "`tasuki mirror detail DISK` shows the primary"),
+        ("--active", "`tasuki mirror detail DISK` shows the primary"),
+        ("-p", "`tasuki mirror detail DISK` shows all available statistics"),
+        ("--perf", "`tasuki mirror detail DISK` shows all available statistics"),
     ],
 };
 const CONTROL: Known = Known {
@@ -46,15 +46,15 @@ const CONTROL: Known = Known {
         ("-d", GROUP),
         ("--deactive", GROUP),
         ("-nomount", GROUP),
-        ("--sync", "leave it out: a write is acknowledged when every copy that is up to date has it"),
-        ("--nosync", "leave it out: a write is acknowledged when every copy that is up to date has it"),
-        ("--getreplace", "`tasuki mirror detail DISK` shows whether a copy is new"),
+        ("--sync", "omit it: a write is acknowledged when every up-to-date replica has it"),
+        ("--nosync", "omit it: a write is acknowledged when every up-to-date replica has it"),
+        ("--getreplace", "`tasuki mirror detail DISK` shows whether a replica is new"),
         ("--mdcswitch", "the networks of mirrors are in the configuration: `use = \"mirror\"`"),
-        ("--compress", "leave it out: what is copied is never compressed"),
+        ("--compress", "omit it: replication is never compressed"),
     ],
 };
 const GROUP: &str = "a disk opens and closes with its group: `clpgrp -s GROUP`, `clpgrp -t GROUP`";
-/// As wide as a column of a copy.
+/// Width of a replica's column.
 const COLUMN: usize = 15;
 
 pub(super) async fn status(context: &Context, words: &[String]) -> Result<(), AppError> {
@@ -93,7 +93,7 @@ fn picture(volume: &VolumeStatus) -> String {
     lines.join("\n")
 }
 
-/// As scripts look for it.
+/// The colour names that scripts match.
 fn colour(colour: Colour) -> &'static str {
     match colour {
         Colour::Green => "GREEN",
@@ -103,7 +103,7 @@ fn colour(colour: Colour) -> &'static str {
     }
 }
 
-/// All copies in one word.
+/// The overall status of all replicas.
 fn word(volume: &VolumeStatus) -> &'static str {
     let any = |colour: Colour| volume.copies.iter().any(|copy| copy.colour == colour);
     if volume.size == 0 {
@@ -113,7 +113,7 @@ fn word(volume: &VolumeStatus) -> &'static str {
     worst.into_iter().find(|(colour, _)| any(*colour)).map_or("Normal", |(_, word)| word)
 }
 
-/// The disk is the last word; before it may stand the server to copy from, or a size.
+/// The positional arguments: the disk comes last, optionally after the source server or a size.
 struct Meant {
     volume: String,
     before: Option<String>,
@@ -129,7 +129,7 @@ pub(super) async fn control(context: &Context, words: &[String]) -> Result<ExitC
         "-r" => return mirror::begin_rebuild(context, meant.volume, false).await,
         "-f" => {
             is_good(context, &meant).await?;
-            // Copies that are in step are copied all the same; what only one of them has is never lost by this.
+            // Up-to-date replicas are copied too; data that only one replica has is never overwritten.
             return mirror::begin_rebuild(context, meant.volume, true).await;
         }
         "--rwait" => return wait(context, &given, meant.volume).await,
@@ -139,7 +139,7 @@ pub(super) async fn control(context: &Context, words: &[String]) -> Result<ExitC
     mirror::perform(context, verb).await
 }
 
-/// Nothing is copied over what another server has alone.
+/// Refuses a source server whose replica is not up to date.
 async fn is_good(context: &Context, Meant { volume, before }: &Meant) -> Result<(), AppError> {
     let Some(source) = before else { return Ok(()) };
     let name = VolumeName::new(volume.as_str());
@@ -147,15 +147,15 @@ async fn is_good(context: &Context, Meant { volume, before }: &Meant) -> Result<
     match found.first() {
         Some(disk) if !disk.good.iter().any(|good| good.as_str() == source) => {
             Err(AppError::Invalid(format!(
-                "the copy of {volume} on {source} is not up to date, so nothing is copied from it; `tasuki mirror \
-                 force {volume} --server {source}` goes on from it all the same"
+                "the replica of {volume} on {source} is not up to date, so it cannot be the source; `tasuki mirror \
+                 force {volume} --server {source}` uses it anyway"
             )))
         }
         _ => Ok(()),
     }
 }
 
-/// Begins nothing. `-timeout` has seconds, after which `-rcancel` ends the copying.
+/// Waits without starting a resync. With `-rcancel`, the resync is stopped after `-timeout` seconds.
 async fn wait(context: &Context, given: &Given, volume: String) -> Result<ExitCode, AppError> {
     let seconds = given.value("-timeout").map(str::parse).transpose();
     let seconds = seconds.map_err(|_| AppError::Invalid("clpmdctrl -timeout takes seconds".to_owned()))?;

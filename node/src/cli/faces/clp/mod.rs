@@ -30,17 +30,20 @@ pub(super) async fn perform(context: &Context, name: &str, words: &[String]) -> 
         "clpcfctrl" => deliver::perform(context, words).await?,
         "clplogcmd" => log::write(context, words)?,
         "clplogcc" => collect::perform(context, words).await?,
-        // Scripts of an installation give a key here, and go on if that went well.
+        // Installation scripts register a licence key here, and continue only on success.
         "clplcnsc" | "clplcnc" => context.out.text("no licence is needed: nothing was registered")?,
         "clp_ora10mon" => {
-            return Err(instead("faces run clp_ora10mon", "`tasuki watch-database` takes the same words"));
+            return Err(instead(
+                "faces run clp_ora10mon",
+                "`tasuki watch-database` takes the same arguments",
+            ));
         }
         _ => return Err(AppError::Invalid(format!("there is no {name}"))),
     }
     Ok(ExitCode::SUCCESS)
 }
 
-/// What these commands say when all went well.
+/// Prints CLUSTERPRO's success message.
 fn succeeded(context: &Context) -> Result<(), AppError> {
     context.out.show(&json!({ "succeeded": true }), |_| "Command succeeded.".to_owned())
 }

@@ -9,10 +9,10 @@ const CONTROL: Known = Known {
     command: "clpmonctrl",
     flags: &["-s", "-r", "-e", "-m=", "-w="],
     instead: &[
-        ("-h", "leave it out: a monitor is suspended on all servers"),
+        ("-h", "omit it: a monitor is suspended on all servers"),
         ("-c", "`tasuki group reset GROUP` sets the counters of a group to zero"),
-        ("-v", "`tasuki monitor status` shows what recoveries have used up"),
-        ("-n", "leave it out: what `clpmonctrl -e` has a monitor find, it finds once"),
+        ("-v", "`tasuki monitor status` shows the recovery counters"),
+        ("-n", "omit it: a failure simulated with `clpmonctrl -e` occurs only once"),
     ],
 };
 
@@ -26,7 +26,7 @@ pub(super) async fn control(context: &Context, words: &[String]) -> Result<(), A
         if verb == "-e" {
             return Err(AppError::Invalid("clpmonctrl -e needs -m and a monitor".to_owned()));
         }
-        // Those whose state it would change.
+        // Only the monitors whose state would change.
         let all = client.cluster_status().await?.monitors.into_iter();
         monitors = all.filter(|one| one.suspended == (verb == "-r")).map(|one| one.name).collect();
     }

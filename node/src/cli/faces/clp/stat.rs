@@ -1,4 +1,5 @@
-//! `clpstat`. Scripts cut its columns and look for its words, so they are kept to the character, without colours.
+//! `clpstat`. Scripts parse its columns and words, so the output matches CLUSTERPRO's exactly and has no
+//! colours.
 
 use std::collections::BTreeMap;
 
@@ -34,30 +35,30 @@ const STAT: Known = Known {
         ("--rsc", "`tasuki resource status NAME --format full` shows a resource"),
         ("--mon", "`tasuki monitor status MONITOR` shows a monitor"),
         ("--detail", CONFIG),
-        ("--xcl", "`tasuki cluster status` has everything there is"),
+        ("--xcl", "`tasuki cluster status` shows all available information"),
     ],
 };
 const SURVIVES: &str =
     "`tasuki cluster status` says whether the cluster can lose one more server, and who would decide";
 const CONFIG: &str = "`tasuki config show` prints the settings of everything";
 
-/// As wide as lines are.
+/// Line width.
 const WIDTH: usize = 69;
-/// Where the states begin.
+/// The column in which states begin.
 const COLUMN: usize = 21;
-/// The same with `--long`, which cuts no names.
+/// The same for `--long`, which does not truncate names.
 const LONG_COLUMN: usize = 38;
 
 pub(super) async fn perform(context: &Context, words: &[String]) -> Result<(), AppError> {
     let given = STAT.read(words)?;
     if let Some(word) = given.rest.first() {
-        return Err(AppError::Invalid(format!("clpstat takes no {word:?}; its flags say what it shows")));
+        return Err(AppError::Invalid(format!("clpstat takes no {word:?}; use flags to select the output")));
     }
     let client = context.connect().await?;
     let mut status = client.cluster_status().await?;
-    // With what the guards do by themselves.
+    // This list includes the guards' built-in monitors.
     status.monitors = client.monitor_status(None).await?;
-    // Without a quorum there are states, but no comments.
+    // Without a quorum, states are available but comments are not.
     let config = client.config_show().await.ok();
     let config = config.and_then(|shown| serde_json::from_str::<ClusterConfig>(&shown.config_json).ok());
     let picture = Picture { status, config, column: if given.has("--long") { LONG_COLUMN } else { COLUMN } };
@@ -86,7 +87,7 @@ struct Picture {
     column: usize,
 }
 
-/// A heartbeat as it is called there: `lanhb1`.
+/// A heartbeat under its CLUSTERPRO name, such as `lanhb1`.
 struct Heartbeat {
     name: String,
     about: &'static str,
@@ -139,7 +140,7 @@ impl Picture {
         lines.push("  <monitor>".to_owned());
         for monitor in &self.status.monitors {
             let config = self.config.as_ref().and_then(|config| config.monitors.get(&monitor.name));
-            // What comes by itself has no comment of an operator.
+            // A built-in monitor has no comment, so it gets CLUSTERPRO's description.
             let comment = match config.map(|of| (of.comment.as_str(), &of.kind)) {
                 None => "user mode monitor",
                 Some(("", MonitorKind::Mirror)) => "mirror disk monitor",
@@ -171,7 +172,7 @@ impl Picture {
         lines.join("\n")
     }
 
-    /// `clpstat -m`: what each monitor finds on each server.
+    /// `clpstat -m`: each monitor's state on each server.
     fn monitors(&self) -> String {
         let mut lines = self.opening("MONITOR RESOURCE STATUS");
         for (at, monitor) in self.status.monitors.iter().enumerate() {
@@ -187,7 +188,7 @@ impl Picture {
         lines.join("\n")
     }
 
-    /// `clpstat -n`: who hears whom, as far as the server that answers knows.
+    /// `clpstat -n`: heartbeat connectivity, as far as the responding server knows it.
     fn heartbeats(&self) -> String {
         let heartbeats = self.heartbeat_names();
         let mut lines = self.opening("HEARTBEAT RESOURCE STATUS");
@@ -205,7 +206,7 @@ impl Picture {
         lines.join("\n")
     }
 
-    /// `clpstat -i`: what there is.
+    /// `clpstat -i`: the configured objects.
     fn information(&self) -> String {
         let mut lines = vec![title("CLUSTER INFORMATION")];
         let mut object = |what: &str, name: &str, comment: Option<&str>| {
@@ -237,7 +238,7 @@ impl Picture {
         lines.join("\n")
     }
 
-    /// Witnesses run no groups: there they are no servers.
+    /// Witnesses are left out: CLUSTERPRO does not count them as servers.
     fn servers(&self) -> impl Iterator<Item = &ServerStatus> {
         self.status.servers.iter().filter(|server| server.kind == MemberKind::Server)
     }
@@ -246,7 +247,7 @@ impl Picture {
         match server.state {
             ServerState::Up | ServerState::Leaving if server.silent => "Unknown",
             ServerState::Up | ServerState::Leaving if self.status.mode == ModeName::Suspended => "Suspend",
-            // Its node goes on, as the services beside the main one do there.
+            // Its node keeps running, like CLUSTERPRO's auxiliary services.
             ServerState::Up if server.standby && server.groups.is_empty() => "Offline",
             ServerState::Up | ServerState::Leaving if server.caution => "Caution",
             ServerState::Up | ServerState::Leaving => "Online",
@@ -255,7 +256,7 @@ impl Picture {
         }
     }
 
-    /// In the order of the configuration, which is that of their priority.
+    /// In configuration order, which is their priority.
     fn heartbeat_names(&self) -> Vec<Heartbeat> {
         let mut of_kind: BTreeMap<&str, usize> = BTreeMap::new();
         let mut named = |kind: &'static str, about, path| {
@@ -278,7 +279,8 @@ impl Picture {
         names.collect()
     }
 
-    /// How a heartbeat of a server is: for the one that answers, with all others that are up together.
+    /// The state of a server's heartbeat. For the responding server, it is combined over all peers that are
+    /// up.
     fn heard(&self, server: &ServerStatus, path: &NetworkName) -> PathState {
         if server.name != self.status.seen_from {
             return state_of(server, path);
@@ -298,7 +300,7 @@ impl Picture {
         }
     }
 
-    /// Whether two servers hear each other; `-` where the one that answers is neither.
+    /// Whether two servers hear each other; `-` unless one of them is the responding server.
     fn between(&self, one: &ServerStatus, other: &ServerStatus, path: &NetworkName) -> char {
         let here = &self.status.seen_from;
         if one.name == other.name {
@@ -354,7 +356,7 @@ fn state_of(server: &ServerStatus, path: &NetworkName) -> PathState {
 
 fn resource_word(state: ResourceState) -> String {
     match state {
-        // There is no word there for what runs without giving its service.
+        // CLUSTERPRO has no state for a resource that runs without serving.
         ResourceState::Intermediate => ResourceState::Online.to_string(),
         state => state.to_string(),
     }
@@ -368,7 +370,7 @@ fn cut(name: &str, width: usize) -> String {
     name.chars().take(width).collect()
 }
 
-/// The numbers of columns over their signs.
+/// The row of column numbers.
 fn numbers(what: &str, columns: usize) -> String {
     let numbers: String = (0..columns).map(|number| format!("{number:>4}")).collect();
     format!("    {what:>7} {numbers}")

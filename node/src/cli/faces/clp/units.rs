@@ -69,7 +69,7 @@ pub(super) async fn group(context: &Context, words: &[String]) -> Result<ExitCod
             let groups = client.group_list().await?.into_iter();
             let wanted = groups.filter(|one| one.target == Target::Online || one.server.is_some());
             let groups: Vec<GroupName> = wanted.map(|one| one.name).collect();
-            // What depends on others stops with them: all are to stop.
+            // Force the stop: dependent groups are to stop as well.
             for group in &groups {
                 if client.group_status(group.clone()).await?.target == Target::Online {
                     client.group_stop(group.clone(), true, String::new()).await?;

@@ -1,4 +1,4 @@
-//! `crsctl`: resources, and what is asked of them. What is about the servers' own parts is in `stack`.
+//! `crsctl`: dispatch, and the resource commands. The commands for a server's own stack are in `stack`.
 
 use std::{collections::BTreeSet, fs, process::ExitCode};
 
@@ -35,8 +35,8 @@ const STATUS: Known = Known {
     flags: &["-t", "-v", "-f", "-w=", "-n=", "-init"],
     instead: &[
         ("-p", "`tasuki config show` prints how every resource is configured"),
-        ("-g", "leave it out: a resource that is not there is an error"),
-        ("-e", "`tasuki explain NAME` says why it is where it is"),
+        ("-g", "omit it: an unknown resource is an error"),
+        ("-e", "`tasuki explain NAME` explains its placement"),
         ("-k", "`tasuki resource status NAME --format full` shows each instance"),
     ],
 };
@@ -44,23 +44,20 @@ const ACT: Known = Known {
     command: "crsctl start|stop|relocate resource",
     flags: &["-all", "-w=", "-n=", "-s=", "-f", "-i", "-init"],
     instead: &[
-        (
-            "-env",
-            "attributes of a resource say how its programs run: `crsctl modify resource NAME -attr ...`",
-        ),
+        ("-env", "set the resource's attributes instead: `crsctl modify resource NAME -attr ...`"),
         ("-k", "name the server of the instance with -n, or -s for relocate"),
     ],
 };
 const EDIT: Known = Known {
     command: "crsctl add|modify|delete resource",
     flags: &["-type=", "-attr=", "-file=", "-f", "-i", "-init"],
-    instead: &[("-delete", "an empty value takes an attribute back to that of its type: -attr \"NAME=\"")],
+    instead: &[("-delete", "an empty value resets an attribute to its type's default: -attr \"NAME=\"")],
 };
 const EVAL: Known = Known { command: "crsctl eval", flags: &["-n=", "-s=", "-f"], instead: &[] };
-/// What `crsctl` can be told.
+/// The supported verbs of `crsctl`.
 const VERBS: &str =
     "status, start, stop, relocate, add, modify, delete, enable, disable, check, query, get, eval";
-const PARTS: &str = "the guard starts each part again by itself; `systemctl restart tasuki` restarts all, and moves this \
+const PARTS: &str = "the guard restarts each component automatically; `systemctl restart tasuki` restarts all, and moves this \
                      server's groups";
 
 pub(super) async fn perform(context: &Context, words: &[String]) -> Result<ExitCode, AppError> {
@@ -81,7 +78,7 @@ pub(super) async fn perform(context: &Context, words: &[String]) -> Result<ExitC
         ("delete", "resource" | "res") => delete(context, rest).await?,
         ("enable" | "disable", "resource" | "res") => enable(context, word(0) == "enable", rest).await?,
         ("enable" | "disable", "crs" | "has") => {
-            let remedy = format!("`systemctl {} tasuki` says whether it starts with the machine", word(0));
+            let remedy = format!("`systemctl {} tasuki` controls whether it starts at boot", word(0));
             return Err(instead(&format!("crsctl {} {}", word(0), word(1)), &remedy));
         }
         ("eval", what) => eval(context, what, rest).await?,
@@ -91,7 +88,7 @@ pub(super) async fn perform(context: &Context, words: &[String]) -> Result<ExitC
         ("query", what) => stack::query(context, what, rest).await?,
         ("get", "css") => stack::time(context, rest).await?,
         ("set" | "unset", "css") => {
-            let remedy = "change `detect` in [cluster], from which all times follow, or `disk_timeout` in [votes], and push \
+            let remedy = "change `detect` in [cluster], from which all timeouts derive, or `disk_timeout` in [votes], and push \
                           the file; `tasuki cluster times` shows them";
             return Err(instead(&words.join(" "), remedy));
         }
@@ -102,10 +99,10 @@ pub(super) async fn perform(context: &Context, words: &[String]) -> Result<ExitC
             return Err(instead(&words.join(" "), "`tasuki pool add`, `modify` and `delete` do it"));
         }
         ("delete", "node") => {
-            return Err(instead(&words.join(" "), "`tasuki server remove SERVER` takes a server out"));
+            return Err(instead(&words.join(" "), "`tasuki server remove SERVER` removes a server"));
         }
         ("pin" | "unpin" | "replace" | "lsmodules" | "debug" | "getperm" | "setperm" | "request", _) => {
-            return Err(instead(&words.join(" "), "`tasuki --help` shows what there is"));
+            return Err(instead(&words.join(" "), "`tasuki --help` lists the available commands"));
         }
         _ => {
             let said = words.join(" ");
@@ -148,11 +145,11 @@ async fn status(context: &Context, words: &[String]) -> Result<(), AppError> {
     context.out.show(&views, |views| form(views))
 }
 
-/// The resources that are named, or chosen by what they are.
+/// The resources that are named, or selected with `-w`.
 async fn chosen(client: &Client, given: &Given) -> Result<Vec<ResourceName>, AppError> {
     let Some(filter) = given.value("-w").map(Filter::read).transpose()? else {
         return match given.rest.is_empty() {
-            true => Err(AppError::Invalid("name a resource, or say -all".to_owned())),
+            true => Err(AppError::Invalid("name a resource, or use -all".to_owned())),
             false => Ok(given.rest.iter().map(|name| ResourceName::new(name.as_str())).collect()),
         };
     };
@@ -190,7 +187,7 @@ async fn act(context: &Context, does: Does, words: &[String]) -> Result<ExitCode
     Ok(ExitCode::SUCCESS)
 }
 
-/// Everything that can be started or stopped, groups too.
+/// Starts or stops everything, including groups.
 async fn all(client: &Client, does: Does, on: Option<&str>) -> Result<Vec<Acted>, AppError> {
     let on = on.map(ServerName::new);
     let mut acted = Vec::new();
@@ -204,7 +201,7 @@ async fn all(client: &Client, does: Does, on: Option<&str>) -> Result<Vec<Acted>
         let from = client.group_status(unit.clone()).await?;
         let accepted = match does {
             Does::Start => client.group_start(unit.clone(), on.clone(), String::new()).await?,
-            // What depends on others has stopped with them.
+            // Dependents have already stopped with their dependencies.
             _ if from.target == Target::Offline => continue,
             _ => client.group_stop(unit.clone(), true, String::new()).await?,
         };
@@ -270,7 +267,7 @@ async fn enable(context: &Context, enabled: bool, words: &[String]) -> Result<()
     Ok(())
 }
 
-/// From `-attr "A=1,B=2"`, and from a file with a line for each.
+/// Collects attributes from `-attr "A=1,B=2"` and from `-file`, which has one per line.
 fn attributes(given: &Given) -> Result<Vec<(String, String)>, AppError> {
     let mut texts = Vec::new();
     if let Some(file) = given.value("-file") {
@@ -282,7 +279,7 @@ fn attributes(given: &Given) -> Result<Vec<(String, String)>, AppError> {
     texts.iter().map(|text| attribute(text)).collect()
 }
 
-/// At the commas that stand in no brackets and no quotes.
+/// Splits at commas outside brackets and quotes.
 fn apart(text: &str) -> Vec<String> {
     let (mut parts, mut depth, mut quote) = (vec![String::new()], 0_usize, None);
     for letter in text.chars() {
@@ -305,7 +302,8 @@ fn apart(text: &str) -> Vec<String> {
     parts
 }
 
-/// As it is called and written here: times have their unit, and yes is a word.
+/// Converts an Oracle attribute to Tasuki's form: lower-case names, durations with a unit, `true` and
+/// `false`.
 fn attribute(text: &str) -> Result<(String, String), AppError> {
     let wrong = || AppError::Invalid(format!("{text:?} is not NAME=VALUE"));
     let (name, value) = text.split_once('=').filter(|(name, _)| !name.trim().is_empty()).ok_or_else(wrong)?;
@@ -327,7 +325,7 @@ fn attribute(text: &str) -> Result<(String, String), AppError> {
     })
 }
 
-/// What would follow, without doing it.
+/// `crsctl eval`: simulates an action.
 async fn eval(context: &Context, verb: &str, words: &[String]) -> Result<(), AppError> {
     let given = EVAL.read(words)?;
     let mut supposed = PlanArgs {
@@ -356,7 +354,7 @@ async fn eval(context: &Context, verb: &str, words: &[String]) -> Result<(), App
         ("start" | "stop" | "relocate", "resource" | "res") => {
             let views =
                 context.connect().await?.resource_status(Some(ResourceName::new(name.as_str()))).await?;
-            // Members of a group are there once.
+            // A set, so that several members of one group count once.
             let units: BTreeSet<&GroupName> =
                 views.iter().flat_map(|view| &view.instances).map(|one| &one.unit).collect();
             let server = given.value("-n").map(str::to_owned);

@@ -1,4 +1,4 @@
-//! `-w "FILTER"`: which resources are meant, by their attributes.
+//! `-w "FILTER"`: selects resources by their attributes.
 //!
 //! ```text
 //! ((TYPE = exec) AND (STATE = OFFLINE)) OR NAME co web
@@ -9,7 +9,7 @@ use crate::{
     cli::render::resources,
 };
 
-/// A filter that was read.
+/// A parsed filter expression.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Filter {
     And(Box<Self>, Box<Self>),
@@ -17,7 +17,7 @@ pub(super) enum Filter {
     Is { attribute: String, by: By, value: String },
 }
 
-/// How an attribute is compared.
+/// A comparison operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum By {
     Equal,
@@ -31,10 +31,10 @@ pub(super) enum By {
 }
 
 impl Filter {
-    /// Reads a filter.
+    /// Parses a filter.
     ///
     /// # Errors
-    /// It is none.
+    /// On a syntax error.
     pub fn read(text: &str) -> Result<Self, AppError> {
         let spaced = text.replace('(', " ( ").replace(')', " ) ");
         let mut words: Vec<&str> = spaced.split_whitespace().rev().collect();
@@ -46,11 +46,11 @@ impl Filter {
         let filter = either(&mut words).map_err(|what| wrong(&what))?;
         match words.last() {
             None => Ok(filter),
-            Some(word) => Err(wrong(&format!("{word} is one word too many"))),
+            Some(word) => Err(wrong(&format!("unexpected {word}"))),
         }
     }
 
-    /// Whether a resource, or one of its instances, is meant.
+    /// Whether a resource, or one of its instances, matches.
     pub fn takes(&self, resource: &ResourceView) -> bool {
         match self {
             Self::And(one, other) => one.takes(resource) && other.takes(resource),
@@ -130,7 +130,7 @@ fn one(words: &mut Vec<&str>) -> Result<Filter, String> {
         };
     }
     let (by, value) = (next()?, next()?);
-    let by = By::of(by).ok_or_else(|| format!("{by} is none of =, !=, >, <, co, nc, st, en"))?;
+    let by = By::of(by).ok_or_else(|| format!("operator {by} is not one of =, !=, >, <, co, nc, st, en"))?;
     Ok(Filter::Is { attribute: attribute.to_owned(), by, value: value.trim_matches(['\'', '"']).to_owned() })
 }
 
@@ -195,9 +195,9 @@ mod tests {
         for (filter, said) in [
             ("", "it ends too early"),
             ("NAME =", "it ends too early"),
-            ("NAME is web", "is is none of"),
+            ("NAME is web", "operator is is not one of"),
             ("(NAME = web", "a bracket is not closed"),
-            ("NAME = web db", "db is one word too many"),
+            ("NAME = web db", "unexpected db"),
         ] {
             let error = Filter::read(filter).unwrap_err().to_string();
             assert!(error.contains(said) && error.contains("write it like"), "{filter}: {error}");

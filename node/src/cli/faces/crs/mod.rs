@@ -29,7 +29,7 @@ pub(super) async fn perform(context: &Context, name: &str, words: &[String]) -> 
     }
 }
 
-/// What is done to an instance.
+/// An action on an instance.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Does {
     Start,
@@ -37,7 +37,7 @@ enum Does {
     Relocate,
 }
 
-/// Waits for each instance, and says of each what was tried and that it succeeded, in the words that scripts look for.
+/// Waits for each instance, then prints the `CRS-nnnn` lines that scripts match.
 async fn follow(
     context: &Context,
     client: &Client,

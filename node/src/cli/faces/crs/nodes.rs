@@ -21,12 +21,12 @@ const SERVERS: Known = Known {
     command: "olsnodes",
     flags: &["-n", "-i", "-s", "-t", "-p", "-l", "-c"],
     instead: &[
-        ("-g", "`tasuki history` has what happened to the servers"),
+        ("-g", "`tasuki history` shows what happened to the servers"),
         ("-v", "`tasuki server list` shows servers with their paths"),
     ],
 };
 
-/// The configuration, for what no status says.
+/// Fetches the configuration, for details that the status lacks.
 pub(super) async fn configuration(client: &Client) -> Result<ClusterConfig, AppError> {
     let shown = client.config_show().await?;
     serde_json::from_str(&shown.config_json)
@@ -64,7 +64,7 @@ pub(super) async fn servers(context: &Context, words: &[String]) -> Result<ExitC
                 ("-p", address(private)),
                 ("-i", address(vip)),
                 ("-s", if up { "Active" } else { "Inactive" }.to_owned()),
-                // A server keeps its number here whether it is there or not.
+                // Tasuki has no pinning: a server always keeps its number.
                 ("-t", "Unpinned".to_owned()),
             ];
             let asked = columns.into_iter().filter(|(flag, _)| given.has(flag)).map(|(_, text)| text);
@@ -112,7 +112,7 @@ pub(super) async fn networks(context: &Context, words: &[String]) -> Result<Exit
     context.out.show(&config.settings.networks, |networks| {
         let lines = networks.values().map(|network| {
             let is_public = network.uses.contains(&NetworkUse::Public);
-            // Whatever device has an address there.
+            // `*`: any interface with an address on that subnet.
             format!(
                 "*  {}  global  {}",
                 network.subnet,

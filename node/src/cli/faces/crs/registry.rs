@@ -31,9 +31,9 @@ const CONFIG: Known = Known {
     instead: &[
         ("-add", "every server has a copy of the registry: `tasuki server add` adds a server"),
         ("-delete", "every server has a copy of the registry: `tasuki server remove` removes a server"),
-        ("-replace", "a server that lost its copy gets it again by itself"),
-        ("-repair", "a server that lost its copy gets it again by itself"),
-        ("-upgrade", "the registry follows the members by itself: docs/upgrade.md"),
+        ("-replace", "a server that lost its copy restores it automatically"),
+        ("-repair", "a server that lost its copy restores it automatically"),
+        ("-upgrade", "the feature level rises automatically with the members: docs/upgrade.md"),
         ("-downgrade", "TASUKI_HOLD_LEVEL holds it at an older level: docs/upgrade.md"),
         ("-backuploc", "`ocrconfig -export FILE` writes a backup wherever you like"),
     ],
@@ -42,16 +42,16 @@ const CONFIG: Known = Known {
 const CHECK: Known = Known {
     command: "ocrcheck",
     flags: &["-local"],
-    instead: &[("-config", "`tasuki registry local show` says where this server's is")],
+    instead: &[("-config", "`tasuki registry local show` shows the local registry's location")],
 };
 
 const DUMP: Known = Known {
     command: "ocrdump",
     flags: &["-local", "-stdout", "-keyname=", "-backupfile="],
-    instead: &[("-xml", "`tasuki registry list --json` is for programs")],
+    instead: &[("-xml", "`tasuki registry list --json` gives machine-readable output")],
 };
 
-/// Where the reference writes a dump that has no other place.
+/// Oracle's default output file for `ocrdump`.
 const DUMP_FILE: &str = "OCRDUMPFILE";
 
 pub(super) async fn config(context: &Context, words: &[String]) -> Result<ExitCode, AppError> {
@@ -80,7 +80,7 @@ pub(super) async fn config(context: &Context, words: &[String]) -> Result<ExitCo
     Ok(ExitCode::SUCCESS)
 }
 
-/// Those of this server, newest first, a line each.
+/// Lists this server's backups, newest first.
 fn show(context: &Context, given: &Given) -> Result<(), AppError> {
     let only = given.value("-showbackup");
     let kind = match only {
@@ -139,7 +139,7 @@ pub(super) async fn dump(context: &Context, words: &[String]) -> Result<ExitCode
         context.out.text(&text)?;
     } else {
         let place = PathBuf::from(given.rest.first().map_or(DUMP_FILE, String::as_str));
-        // Passwords are shown to administrators.
+        // Mode 0600: an administrator's dump includes passwords.
         let made = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&place);
         let written = made.and_then(|mut file| writeln!(file, "{text}"));
         written.map_err(|error| AppError::File(format!("{}: {error}", place.display())))?;

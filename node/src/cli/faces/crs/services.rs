@@ -1,5 +1,5 @@
-//! `srvctl`: addresses, listeners and services, by their types. What is in a group moves with it, as an address does with
-//! its listener.
+//! `srvctl`: addresses, listeners and services, selected by resource type. A member of a group moves with its
+//! group, as an address does with its listener.
 
 use std::process::ExitCode;
 
@@ -38,21 +38,18 @@ const KNOWN: Known = Known {
         "-f|-force",
         "-v|-verbose",
     ],
-    instead: &[
-        ("-eval", "`tasuki plan` says what would follow"),
-        ("-k", "a resource names its network itself"),
-    ],
+    instead: &[("-eval", "`tasuki plan` simulates a change"), ("-k", "a resource names its network itself")],
 };
 
-/// What it is asked about.
+/// A kind of object that `srvctl` manages.
 struct Object {
-    /// Its word.
+    /// Its name on the command line.
     word: &'static str,
-    /// The type here; any for a service.
+    /// The resource type; `None` for a service, which may have any type.
     of: Option<&'static str>,
-    /// What names one of them.
+    /// The flag that selects one object.
     by: &'static str,
-    /// How lines about it begin: whether it is enabled, and where it runs.
+    /// The prefixes of its two status lines: whether it is enabled, and where it runs.
     says: [&'static str; 2],
 }
 
@@ -86,7 +83,7 @@ pub(super) async fn perform(context: &Context, words: &[String]) -> Result<ExitC
     let Some(object) = OBJECTS.iter().find(|object| object.word == what) else {
         let all = OBJECTS.iter().map(|object| object.word).collect::<Vec<_>>().join(", ");
         let remedy = format!(
-            "it is a resource as others: `crsctl status resource -t` shows it; srvctl takes {all}, srvpool"
+            "it is an ordinary resource: `crsctl status resource -t` shows it; srvctl takes {all}, srvpool"
         );
         return Err(instead(&said, &remedy));
     };
@@ -133,7 +130,7 @@ pub(super) async fn perform(context: &Context, words: &[String]) -> Result<ExitC
 }
 
 impl Object {
-    /// Those that are named, or all.
+    /// The selected resources, or all of this kind.
     async fn meant(&self, client: &Client, given: &Given) -> Result<Vec<ResourceView>, AppError> {
         if self.of.is_none() {
             // A service is any resource, and has to be named.
@@ -156,7 +153,7 @@ impl Object {
             )));
         }
         let Some(asked) = given.value(self.by) else { return Ok(all) };
-        // By its name, or its number from 1.
+        // Select by name, or by 1-based number.
         let number = asked.parse::<usize>().ok().and_then(|number| number.checked_sub(1));
         let found = match number.filter(|at| *at < all.len()) {
             Some(at) => Some(all.swap_remove(at)),
@@ -211,7 +208,7 @@ fn configured(config: &ClusterConfig, view: &ResourceView) -> String {
     lines.join("\n")
 }
 
-/// These commands say nothing when all went well.
+/// Starts, stops or relocates. Like Oracle's, these commands print nothing on success.
 async fn act(
     context: &Context,
     client: &Client,

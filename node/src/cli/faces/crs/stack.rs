@@ -1,5 +1,5 @@
-//! `crsctl`, as far as it is about the parts of the cluster on each server. Scripts look for the numbers and the words of
-//! its lines, so these are kept.
+//! The `crsctl` commands for each server's cluster stack. Scripts match the message numbers and texts, so
+//! these are Oracle's.
 
 use std::process::ExitCode;
 
@@ -30,10 +30,13 @@ use crate::{
 const WHERE: Known = Known {
     command: "crsctl start|stop|check cluster",
     flags: &["-all", "-n=", "-f"],
-    instead: &[("-excl", "`tasuki cluster recover` goes on with one server when the others never come back")],
+    instead: &[(
+        "-excl",
+        "`tasuki cluster recover` continues with one server after the others are permanently lost",
+    )],
 };
 
-/// The number of a line, its service when it is there, and the line when it is not.
+/// An Oracle service: the code of its "online" line, its name, and the line when it is offline.
 struct Part(&'static str, &'static str, &'static str);
 
 const HAS: Part = Part(
@@ -57,7 +60,7 @@ impl Part {
     }
 }
 
-/// Whether a server's part of resources goes on, and its part of the synchronisation.
+/// Whether a server's equivalents of CRS (resource management) and CSS (membership) are online.
 fn works(status: &ClusterStatus, server: &ServerStatus) -> (bool, bool) {
     let up = matches!(server.state, ServerState::Up | ServerState::Leaving) && !server.silent;
     let leased = server.name != status.seen_from || server.lease_left_ms.is_some_and(|left| left > 0);
@@ -102,7 +105,7 @@ pub(super) async fn check(context: &Context, what: &str, words: &[String]) -> Re
             (blocks + &stars, meant.iter().all(|name| of(name).is_some_and(|(crs, css)| crs && css)))
         }
         "cluster" => (lines(here), crs),
-        // Nobody sets a clock here unless asked to: whoever keeps it right does.
+        // Observer mode, unless Tasuki is configured to adjust this server's clock.
         "ctss" if status.is_some() => {
             let clocks = context.connect().await?.cluster_clocks().await?;
             let me = status.as_ref().map(|status| &status.seen_from);
@@ -121,7 +124,7 @@ pub(super) async fn check(context: &Context, what: &str, words: &[String]) -> Re
         }
         "ctss" => (HAS.line(false), false),
         "resource" | "res" => {
-            return Err(instead("crsctl check resource", "`crsctl status resource NAME` says how it is"));
+            return Err(instead("crsctl check resource", "`crsctl status resource NAME` shows its state"));
         }
         _ => {
             let said = format!("crsctl check takes crs, cluster, has, css, evm or ctss, not {what:?}");
@@ -141,7 +144,7 @@ pub(super) async fn query(context: &Context, what: &str, words: &[String]) -> Re
             let version = |server: &ServerStatus| server.version.clone().unwrap_or_default();
             let mut servers = status.servers.iter().filter(|one| one.kind == MemberKind::Server);
             let text = if asked == "activeversion" {
-                // The cluster works as the oldest of them does.
+                // The active version is that of the oldest member.
                 let oldest =
                     servers.map(version).filter(|version| !version.is_empty()).min_by_key(|version| {
                         version.split(['.', '-']).map(|part| part.parse().unwrap_or(0)).collect::<Vec<u32>>()
@@ -209,7 +212,7 @@ pub(super) async fn servers(context: &Context) -> Result<(), AppError> {
     })
 }
 
-/// The parts on this server as resources, also when its node does not run.
+/// This server's components as resources, also when its node is not running.
 pub(super) async fn parts(context: &Context) -> Result<Vec<ResourceView>, AppError> {
     let (parts, server) = match context.connect().await {
         Ok(client) => {
@@ -254,7 +257,7 @@ pub(super) async fn start(context: &Context, words: &[String]) -> Result<ExitCod
     };
     let down = |server: &&ServerStatus| matches!(server.state, ServerState::Down | ServerState::NotJoined);
     if let Some(server) = status.servers.iter().filter(meant).find(down) {
-        // Only its machine can start it.
+        // A node can be started only on its own machine.
         return Err(Refusal::ServerDown(server.name.clone()).into());
     }
     context.out.text(match began {
