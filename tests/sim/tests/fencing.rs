@@ -259,7 +259,7 @@ async fn r10_a_watchdog_that_nobody_told_of_confirms_nothing() {
     let tried: Vec<&str> = fencing(&state).unwrap().tries.iter().map(|t| t.device.as_str()).collect();
     assert!(tried.starts_with(&["dog", "ipmi"]), "{tried:?}"); // perhaps tried once more already
     let why = fencing(&state).unwrap().tries[0].error.clone().unwrap();
-    assert!(why.contains("told of no watchdog"), "{why}");
+    assert!(why.contains("reported no watchdog"), "{why}");
     // Longer than any wait by time alone: only that would show a takeover that did not wait.
     tokio::time::sleep(Timing::from_detect(DETECT).takeover_wait() * 3 / 2).await;
     let state = twin.node(&"lala".into()).unwrap().state();

@@ -1,16 +1,16 @@
-//! When one of two servers tries to go on alone (R16, R20, R21). Whether it may is for the record,
-//! or for the fence.
+//! Decides when one server of a two-node cluster tries to continue alone (R16, R20, R21). The tie-break
+//! record or fencing decides whether it may.
 //!
-//! The start is a lost quorum: nothing was exchanged with the other server for a while. Silence on
-//! all paths only makes it sooner.
+//! The trigger is loss of quorum: no exchange with the peer for some time. Silence on all heartbeat paths
+//! only shortens that time.
 
 use std::{cmp::Reverse, collections::BTreeSet, time::Duration};
 
 use super::tie_break::{Mode, OwnLog, Record, claim};
 use crate::{ids::RaftId, timing::Timing};
 
-/// The other one, where exactly two vote and this server is one of them. During a change, both
-/// sets count.
+/// The peer, if there are exactly two voters and this server is one of them. During a membership change both
+/// voter sets count.
 #[must_use]
 pub fn other_of_two(own: &OwnLog) -> Option<RaftId> {
     let all: BTreeSet<RaftId> = own.configs.iter().flatten().copied().collect();
@@ -24,61 +24,61 @@ pub fn in_every_quorum(me: RaftId, configs: &[BTreeSet<RaftId>]) -> bool {
     configs.iter().any(|voters| voters.contains(&me) && voters.len() <= 2)
 }
 
-/// How long after the last exchange with the other one it is taken as lost.
+/// The time after the last exchange at which the peer counts as lost.
 #[must_use]
 pub fn patience(timing: &Timing, silent: bool) -> Duration {
     if silent {
         timing.path_lost.max(timing.election_max)
     } else {
-        // Its beats arrive: it may be slow. But waiting longer would cost the own lease.
+        // Its heartbeats arrive, so it may only be slow. Waiting longer would cost this server's lease.
         (timing.lease * 3 / 4).max(timing.path_lost)
     }
 }
 
-/// What the start of a node says of the other one of the two.
+/// How the node started, which determines how long it waits for the peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Beginning {
-    /// Something was exchanged since: nothing.
+    /// The servers have communicated since the start: no wait.
     Over,
-    /// The record says that this server goes on alone: it had claimed before it ended (R16), and the
-    /// other one can do nothing without it, whether it lives or not.
+    /// The record names this server as sole voter: it had claimed before it went down (R16). The peer can do
+    /// nothing without it, alive or not.
     Named,
-    /// Only the node started anew, as after its lease has ended, and the other one is not heard. Had it
-    /// lived, it would have gone on meanwhile, and the record would refuse this one.
+    /// Only the node restarted, for example after lease expiry, and the peer is silent. A live peer would
+    /// have continued alone by now, and the record would refuse this server.
     OfTheNode,
-    /// The machine booted: perhaps both did, after a loss of power, and the other one is a moment
-    /// behind. Or it is heard, and will be met.
+    /// The machine booted. After a power failure the peer may be booting too. Also used when the peer's
+    /// heartbeats arrive, so that the two will connect.
     OfTheMachine,
 }
 
-/// How long after its start a node gives the other one to come up before it takes it as lost.
+/// How long a starting node waits for the peer before it counts the peer as lost.
 #[must_use]
 pub fn time_to_come_up(beginning: Beginning, startup_wait: Duration, timing: &Timing) -> Duration {
     match beginning {
         Beginning::Over | Beginning::Named => Duration::ZERO,
-        // Time enough to be heard, were it there.
+        // Long enough for a live peer's heartbeats to arrive.
         Beginning::OfTheNode => startup_wait.min(timing.detect),
         Beginning::OfTheMachine => startup_wait,
     }
 }
 
-/// Whether the record names this server as the one that goes on alone, and its log can follow (R16).
+/// Whether the record names this server as sole voter, and its log can follow (R16).
 #[must_use]
 pub fn may_claim_at_once(record: Option<&Record>, own: &OwnLog) -> bool {
     record.is_some_and(|record| record.mode == Mode::Sole(own.me)) && claim(record, own).is_ok()
 }
 
-/// One of the two, as the choice of who goes first sees it.
+/// The inputs that rank one of the two servers for the tie-break.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Side {
-    /// Groups that run there.
+    /// The number of groups that it runs.
     pub weight: usize,
     /// Its number in the configuration.
     pub number: u32,
 }
 
-/// How long this side lets the other go first: the heavier one goes on, of two equal ones the one
-/// with the lower number (R20). Only a preference: the record or the fence decides.
+/// This side's delay before it claims. The server with more groups goes first, or the lower number if they
+/// are equal (R20). This is only a preference: the record or fencing decides.
 #[must_use]
 pub fn claim_delay(mine: Side, other: Side, timing: &Timing) -> Duration {
     let rank = |side: Side| (side.weight, Reverse(side.number));
@@ -152,7 +152,7 @@ mod tests {
             let heavy = patience(&timing, true);
             let light =
                 heavy + claim_delay(Side { weight: 0, number: 2 }, Side { weight: 1, number: 1 }, &timing);
-            // Since the last exchange: patience, a beat to see it, and an election's time for the rest.
+            // From the last exchange: the timeout, one heartbeat to notice it, and one election.
             assert!(light + timing.beat + timing.election_max < timing.lease, "{detect}");
         }
     }

@@ -16,9 +16,8 @@ use crate::{
 /// A node that asks to replace an incarnation of another boot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewBoot {
-    /// The incarnation that it wants to be.
+    /// The incarnation that it asks for.
     pub incarnation: Incarnation,
-    /// The boot id of its machine.
     pub boot: BootId,
 }
 
@@ -33,7 +32,7 @@ pub fn needs_admission(registry: &State, server: &ServerName, boot: &BootId) -> 
         && !planted::is(Planted::BootProvesStop)
 }
 
-/// Whether the leader has committed what a node asked for.
+/// Whether the leader has committed the node's request.
 #[must_use]
 pub fn is_admitted(registry: &State, server: &ServerName, asked: &NewBoot) -> bool {
     registry.presence(server).is_some_and(|presence| {

@@ -1,8 +1,7 @@
-//! Whether a voter is near enough for `detect`: how long a question and its answer take, beside what Raft waits
-//! for a vote.
+//! Checks that a voter's round-trip time (RTT) fits Raft's vote timeout, which derives from `detect`.
 //!
-//! A round trip that takes half of that time leaves no room for a busy disk or a lost packet: then a quorum with
-//! this voter fails now and then, and beyond the whole of it there is none.
+//! An RTT of half the timeout leaves no margin for a busy disk or a lost packet, so quorums with this voter
+//! fail intermittently. Above the full timeout they always fail.
 
 use std::{collections::VecDeque, time::Duration};
 
@@ -15,30 +14,29 @@ use crate::{
     timing::Timing,
 };
 
-/// Of so many round trips the middle one counts.
+/// The number of samples whose median is used.
 const KEPT: usize = 9;
 
-/// A voter is too far away.
+/// A voter's RTT is too long for `detect`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TooFar {
-    /// What a question and its answer take.
+    /// The median RTT.
     #[serde(with = "millis")]
     pub round_trip: Duration,
-    /// What Raft waits for a vote.
+    /// Raft's vote timeout.
     #[serde(with = "millis")]
     pub patience: Duration,
-    /// A `detect` that leaves room.
+    /// A `detect` that leaves enough margin.
     #[serde(with = "millis")]
     pub fits: Duration,
 }
 
 impl TooFar {
-    /// What operators read of it.
+    /// The warning for operators.
     #[must_use]
     pub fn sentence(&self, server: &ServerName, path: &NetworkName, detect: Duration) -> String {
         format!(
-            "TSK-1792: an answer from {server} takes {} ms on {path}, and its vote is waited for {} ms: `detect` of \
-             {} ms is too short for it; {} ms would do",
+            "TSK-1792: an answer from {server} takes {} ms on {path}, and the vote timeout is {} ms: `detect` of {} ms is too short; raise it to {} ms",
             self.round_trip.as_millis(),
             self.patience.as_millis(),
             detect.as_millis(),
@@ -47,23 +45,24 @@ impl TooFar {
     }
 }
 
-/// The way to one server over one path.
+/// RTT samples for one server over one path, with hysteresis.
 ///
 /// ```text
-///        half of the patience
-///  Near ──────────────────────► TooFar
-///       ◄──────────────────────
-///        two fifths
+///        RTT >= 1/2 of the vote timeout
+///  Near ───────────────────────────────► TooFar
+///       ◄───────────────────────────────
+///        RTT < 2/5 of it
 /// ```
 #[derive(Clone, Debug, Default)]
 pub struct Distance {
-    /// When answers came, and after how long.
+    /// Arrival time and RTT of each sample.
     last: VecDeque<(Timestamp, Duration)>,
     far: bool,
 }
 
 impl Distance {
-    /// A beat was answered. What a cut cable has held back comes all at once when it is mended, and counts as one.
+    /// Records an acknowledged heartbeat. Packets delayed by a link outage arrive in a burst, and count as
+    /// one sample.
     pub fn heard(&mut self, round_trip: Duration, timing: &Timing, now: Timestamp) {
         if self.last.back().is_some_and(|(at, _)| now.since(*at) < timing.beat / 4) {
             self.last.pop_back();
@@ -73,7 +72,7 @@ impl Distance {
         self.last.push_back((now, round_trip));
     }
 
-    /// Whether it is too far by these times.
+    /// Checks the median RTT against `timing`.
     pub fn judge(&mut self, timing: &Timing) -> Option<TooFar> {
         let mut all: Vec<Duration> = self.last.iter().map(|(_, round_trip)| *round_trip).collect();
         all.sort_by(|one, other| other.cmp(one));
@@ -102,7 +101,7 @@ mod tests {
         distance
     }
 
-    /// So many answers, so far apart.
+    /// Feeds `count` samples, `apart` milliseconds apart.
     fn hears(distance: &mut Distance, count: u32, round_trip: u64, apart: u64) {
         for _ in 0..count {
             let now = distance.last.back().map_or(Timestamp(0), |(at, _)| *at) + ms(apart);

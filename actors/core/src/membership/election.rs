@@ -1,20 +1,19 @@
-//! When a server stands for election: one after the other, so that two candidates do not share the votes.
+//! Staggered election timeouts: voters become candidates one at a time, which avoids split votes.
 //!
 //! ```text
-//!  the leader's last call          silence            step   step
+//!  last contact with the leader    silence            step   step
 //!  |------------------------------------------------->|----->|----->
-//!                                                     first  second  third, by their numbers
+//!                                                     first  second  third, by Raft id
 //! ```
 //!
-//! Who is heard decides who is first: of the servers that vote and are heard, the one with the lowest number. Who
-//! hears no quorum of the voters comes last: it would most likely ask in vain. Raft's own rules say who is elected;
-//! here it is only said when they are asked.
+//! The reachable voter with the lowest id goes first. A voter that cannot reach a quorum goes last, because
+//! it would probably lose. This module only schedules elections; Raft's rules decide them.
 
 use std::collections::BTreeSet;
 
 use crate::{ids::RaftId, time::Timestamp, timing::Timing};
 
-/// What a server has heard of leaders and candidates since its start.
+/// When this server last heard a leader, voted and stood for election, since its start.
 #[derive(Clone, Copy, Debug)]
 pub struct Heard {
     started: Timestamp,
@@ -23,16 +22,15 @@ pub struct Heard {
     stood: Option<Timestamp>,
 }
 
-/// Those who vote, as one of them sees them.
+/// The voters, as one of them sees them.
 #[derive(Clone, Debug, Default)]
 pub struct Electorate {
-    /// This server.
     pub me: RaftId,
-    /// The voters; two sets while they change.
+    /// The voters; two sets during a membership change.
     pub configs: Vec<BTreeSet<RaftId>>,
-    /// Those of them that are heard on no path.
+    /// Voters that are silent on every path.
     pub silent: BTreeSet<RaftId>,
-    /// Those of them that would not stand now: witnesses, and whoever led.
+    /// Voters that will not stand now: witnesses and the last leader.
     pub others: BTreeSet<RaftId>,
 }
 
@@ -41,7 +39,7 @@ impl Electorate {
         self.configs.iter().any(|set| set.contains(&id))
     }
 
-    /// Whether this server is the only voter: it asks nobody.
+    /// Whether this server is the only voter.
     #[must_use]
     pub fn is_alone(&self) -> bool {
         self.votes(self.me) && self.configs.iter().all(|set| set.len() == 1)
@@ -56,13 +54,14 @@ impl Electorate {
         self.configs.iter().flatten().copied().collect()
     }
 
-    /// After how many turns this server stands again: each voter's is another one, whoever is heard by whom.
+    /// The number of steps before this server stands again. It differs for every voter, regardless of
+    /// reachability.
     fn again(&self) -> u32 {
         let all = self.all();
         u32::try_from(all.len() + all.range(..self.me).count()).unwrap_or(u32::MAX)
     }
 
-    /// How many turns come before this server's.
+    /// The number of steps before this server's turn.
     fn before_me(&self) -> u32 {
         let all = self.all();
         let lower = all.range(..self.me).filter(|id| !self.silent.contains(id) && !self.others.contains(id));
@@ -72,48 +71,47 @@ impl Electorate {
 }
 
 impl Heard {
-    /// Nothing yet.
     #[must_use]
     pub fn new(now: Timestamp) -> Self {
         Self { started: now, led: None, voted: None, stood: None }
     }
 
-    /// A leader has called and was followed, or this server has led then.
+    /// Records that this server followed a leader, or was the leader, at `at`.
     pub fn led(&mut self, at: Timestamp) {
         self.led = self.led.max(Some(at));
     }
 
-    /// When that was last.
+    /// The last contact with a leader.
     #[must_use]
     pub fn last_led(&self) -> Option<Timestamp> {
         self.led
     }
 
-    /// This server has given its vote.
+    /// Records that this server granted its vote.
     pub fn voted(&mut self, now: Timestamp) {
         self.voted = Some(now);
     }
 
-    /// It stands for election itself.
+    /// Records that this server became a candidate.
     pub fn stands(&mut self, now: Timestamp) {
         self.stood = Some(now);
     }
 
-    /// Whether it gives no vote now, because somebody leads. The first candidate comes half a step later at the
-    /// earliest.
+    /// Whether it refuses votes because a leader is active. This ends half a step before the first
+    /// candidate's turn.
     #[must_use]
     pub fn is_led(&self, timing: &Timing, now: Timestamp) -> bool {
         self.led.is_some_and(|led| now.since(led) + timing.election_step() / 2 < timing.silence())
     }
 
-    /// When it is to stand, if nothing more is heard; never, where it does not vote.
+    /// When to stand for election if nothing more is heard; `None` for a non-voter.
     #[must_use]
     pub fn turn(&self, electorate: &Electorate, timing: &Timing) -> Option<Timestamp> {
         if !electorate.votes(electorate.me) {
             return None;
         }
         let (step, turns) = (timing.election_step(), electorate.before_me());
-        // Whoever was voted for has a round to begin with; so have the others, after this server stood in vain.
+        // After a vote or a failed candidacy, leave the other candidates a full round.
         let tried = self.voted.max(self.stood).map(|at| at + step * electorate.again());
         let silent = match self.led {
             Some(led) => led + timing.silence() + step * turns,
@@ -138,12 +136,12 @@ mod tests {
         ids.iter().map(|id| RaftId(*id)).collect()
     }
 
-    /// With `detect` of a second: silence 320 ms, steps of 80 ms.
+    /// `detect` of one second: silence 320 ms, steps of 80 ms.
     fn timing() -> Timing {
         Timing::from_detect(Duration::from_secs(1))
     }
 
-    /// As one of `voters` sees them after the first was lost, which led.
+    /// The view of one of `voters` after the first of them, the leader, was lost.
     fn after_the_first(me: u64, voters: &[u64]) -> Electorate {
         let lost = ids(&voters[..1]);
         Electorate { me: RaftId(me), configs: vec![ids(voters)], silent: lost.clone(), others: lost }
@@ -187,7 +185,7 @@ mod tests {
         heard.stands(at(1000));
         let turn = |me| heard.turn(&after_the_first(me, &[1, 2, 3]), &timing());
         assert!(turn(3) >= turn(2).map(|turn| turn + timing().election_step()));
-        // Nor do a leader that has started again and the first of those that took it for lost.
+        // Nor do a restarted leader and the first of the voters that timed out on it.
         let back = Electorate { me: RaftId(1), configs: vec![ids(&[1, 2, 3])], ..Electorate::default() };
         assert!(turn(2) >= heard.turn(&back, &timing()).map(|turn| turn + timing().election_step()));
     }
@@ -197,7 +195,7 @@ mod tests {
         let mut heard = Heard::new(at(0));
         assert!(!heard.is_led(&timing(), at(0)), "nobody has led since the start");
         heard.led(at(1000));
-        heard.led(at(900)); // said late
+        heard.led(at(900)); // reported out of order
         assert!(heard.is_led(&timing(), at(1200)), "two rounds are late");
         assert!(
             !heard.is_led(&timing(), at(1290)),

@@ -1,12 +1,12 @@
-//! The exchange of request and grant between a server and its leader, as the sign of life of both.
+//! Uses lease requests and grants as the heartbeat between a server and its leader.
 //!
-//! A lease grows only with each round, and one network is enough to renew it. While that works nothing else has to be
-//! quick: the server asks once a round over one path, and the other paths beat slowly. One answer that is missing ends
-//! that, and all paths beat at every beat until the next grant. So a lost server is missed as soon as ever, and only a
-//! single lost cable later.
+//! A lease is extended only once per quorum round, and one network is enough to renew it. While renewals
+//! succeed, the server sends one request per round over one path, and the other paths send heartbeats slowly.
+//! After one missed grant, all paths return to the full rate until the next grant. A lost server is therefore
+//! detected as fast as before; only the failure of a single link takes longer to detect.
 //!
 //! ```text
-//!  Stands ── no grant for a round and half a beat ──► Stalled ── a slow path's patience ──► forgotten
+//!  Current ── no grant for a round and half a beat ──► Stalled ── a slow path's timeout ──► forgotten
 //!    ▲───────────────────── a grant ──────────────────────┘
 //! ```
 
@@ -15,11 +15,11 @@ use std::time::Duration;
 use super::{lease::BEATS_A_ROUND, pace::Pace};
 use crate::{ids::NetworkName, registry::Level, time::Timestamp, timing::Timing};
 
-/// A path that carries no requests sends one beat in so many.
+/// A path that carries no lease requests sends every nth heartbeat.
 const SPARE: u32 = 8;
 
-/// Whether grants count as signs of life in such a cluster. Where a `beat` is configured, that is kept to; and one of two
-/// voters has to break a tie within its lease, so that it has no beat to lose.
+/// Whether grants count as heartbeats in this cluster. Not with a fixed `detect`, whose heartbeat interval is
+/// honoured, and not with two voters, which must break a tie within one lease and cannot spare a heartbeat.
 #[must_use]
 pub fn counts(timing: &Timing, voters: usize, level: Level) -> bool {
     timing.automatic && voters > 2 && level >= Level::KNOB
@@ -28,41 +28,41 @@ pub fn counts(timing: &Timing, voters: usize, level: Level) -> bool {
 /// The last grant between two servers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Exchange {
-    /// When it was sent, or arrived.
+    /// When it was sent or received.
     pub at: Timestamp,
-    /// Over which path: the next request takes the same.
+    /// Its path, which the next request uses too.
     pub over: NetworkName,
 }
 
 impl Exchange {
-    /// Another grant. Of the answers to a request that went over all paths, the first one counts.
+    /// Records a grant. Of the replies to a request sent over all paths, the first counts.
     pub fn renew(&mut self, next: Self, timing: &Timing) {
         if next.at.since(self.at) >= timing.beat / 2 {
             *self = next;
         }
     }
 
-    /// Whether the next one is not overdue.
+    /// Whether the next grant is not yet overdue.
     #[must_use]
     pub fn stands(&self, timing: &Timing, now: Timestamp) -> bool {
         now.since(self.at) < overdue(timing)
     }
 
-    /// Whether it says nothing about any path any more.
+    /// Whether it is too old to affect any path's rate.
     #[must_use]
     pub fn is_forgotten(&self, timing: &Timing, now: Timestamp) -> bool {
         now.since(self.at) >= Pace::one_in(SPARE, timing).lost
     }
 
-    /// The pace of a path while it stands.
+    /// A path's heartbeat rate while grants arrive on time.
     #[must_use]
     pub fn steady(&self, path: &NetworkName, timing: &Timing) -> Pace {
         let spare = Pace::one_in(SPARE, timing);
         if *path == self.over { Pace { every: BEATS_A_ROUND.into(), ..spare } } else { spare }
     }
 
-    /// The pace at this moment of a path that is `quick` otherwise, and was `heard` then. No beat is missed on it that
-    /// was not due.
+    /// The current rate of a path whose normal rate is `quick` and whose last heartbeat arrived at `heard`.
+    /// Heartbeats that were not due do not count as missed.
     #[must_use]
     pub fn pace(&self, quick: Pace, heard: Timestamp, timing: &Timing, now: Timestamp) -> Pace {
         let spare = Pace::one_in(SPARE, timing);
@@ -78,19 +78,19 @@ impl Exchange {
     }
 }
 
-/// So long after a grant the next one is overdue.
+/// The time after a grant at which the next one is overdue.
 #[must_use]
 pub fn overdue(timing: &Timing) -> Duration {
     timing.beat * BEATS_A_ROUND + timing.beat / 2
 }
 
-/// How long until the next beat of a server whose lease `ends` then: about a beat, and in step with the leader's rounds, a
-/// little behind them. Its lease is then as fresh as it can be, and all requests wake the leader together.
+/// The delay until the next heartbeat, given when the lease `ends`: about one interval, phase-locked slightly
+/// behind the leader's rounds. This keeps the lease fresh, and lets all requests wake the leader together.
 #[must_use]
 pub fn until_next_beat(ends: Timestamp, timing: &Timing, now: Timestamp) -> Duration {
     let (beat, little) = (timing.beat, timing.beat / 8);
     let since_round = (now + timing.lease).since(ends);
-    // Half a beat is what one has that is in step.
+    // A server that is in phase has half an interval here.
     let phase = (since_round + beat / 2 - little).as_nanos() % beat.as_nanos().max(1);
     let wait = beat * 3 / 2 - Duration::from_nanos(u64::try_from(phase).unwrap_or(0));
     wait.clamp(beat - little, beat + little)
@@ -109,7 +109,7 @@ mod tests {
         Exchange { at: at(ms), over: path.into() }
     }
 
-    /// Beats of 50 ms; a quick path is late after 100 and lost after 200.
+    /// Heartbeats every 50 ms; a full-rate path is late after 100 ms and lost after 200 ms.
     fn timing() -> Timing {
         Timing::automatic(LEAST, Duration::ZERO)
     }

@@ -1,14 +1,14 @@
-//! Fencing: who is waited for until a device has confirmed, which device is tried next, and what
-//! the registry asks a server to do about it.
+//! Fencing decisions: which servers must be fenced before a takeover, which device is tried next, and which
+//! fencing tasks follow from the registry.
 //!
-//! A server with fencing devices is never taken over by time alone (R36): only when a device or an
-//! operator has confirmed that it is off, when it said itself that it has stopped, or when it came
-//! back with a new boot. Devices are tried level by level; within a level all of them must confirm.
+//! A timeout alone never allows a takeover from a server with fencing devices (R36). A device or an operator
+//! must confirm that it is off, or it must report that it has stopped, or return with a new boot id. Levels
+//! are tried in order; every device of a level must confirm.
 //!
 //! ```text
 //! (silent) --RequestFence--> Requested --all of one level--> Confirmed --the server is back--> Lifted
-//!                              ^    \--no level is left--> Failed --after a while--> Requested
-//!                              \________ it starts, or says that it has stopped: Lifted
+//!                              ^    \--no level is left--> Failed --after a back-off--> Requested
+//!                              \________ it starts, or reports that it has stopped: Lifted
 //! ```
 
 use std::{collections::BTreeSet, time::Duration};
@@ -25,29 +25,25 @@ use crate::{
     },
 };
 
-/// Between two fencings of the same server that failed, at most.
+/// The longest back-off between failed attempts to fence one server.
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 
-/// What is done next in one fencing.
+/// The next step of a fencing attempt.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FencingStep {
-    /// Order this device to switch the target off.
+    /// Fence the target with this device.
     Try {
-        /// Which.
         device: FenceName,
-        /// Not before so long: the lighter side of two gives way (R19).
+        /// The delay before that: of two servers, the one with fewer groups waits (R19).
         after: Duration,
     },
     /// Every device of one level has confirmed it.
-    Confirmed {
-        /// Which.
-        by: Vec<FenceName>,
-    },
+    Confirmed { by: Vec<FenceName> },
     /// No level is left.
     Exhausted,
 }
 
-/// One fencing of one server.
+/// One attempt to fence one server.
 ///
 /// ```text
 /// level 1: device, device ... --all confirmed--> Confirmed
@@ -71,8 +67,8 @@ struct Tries {
 }
 
 impl Attempt {
-    /// Over the levels of a server. A level that names a device nobody defined cannot confirm and is
-    /// left out. `lighter`: this side gives way to the other one of two.
+    /// Starts an attempt over a server's levels. A level that names an undefined device cannot confirm, and
+    /// is skipped. `lighter`: this server applies the fencing delay of a two-node cluster.
     #[must_use]
     pub fn new(settings: &ClusterSettings, levels: &[Vec<FenceName>], lighter: bool) -> Self {
         let tries = |device: &FenceName| {
@@ -87,7 +83,6 @@ impl Attempt {
         Self { levels, level: 0, confirmed: Vec::new(), delay }
     }
 
-    /// What is done now.
     #[must_use]
     pub fn step(&self) -> FencingStep {
         let Some(level) = self.levels.get(self.level) else { return FencingStep::Exhausted };
@@ -97,7 +92,7 @@ impl Attempt {
         }
     }
 
-    /// The device of the last [`FencingStep::Try`] has answered.
+    /// Records the result of the last [`FencingStep::Try`].
     pub fn tried(&mut self, confirmed: bool) {
         self.delay = Duration::ZERO;
         let Some(tries) =
@@ -110,47 +105,41 @@ impl Attempt {
         } else if tries.left > 0 {
             tries.left -= 1;
         } else {
-            // What one level confirmed says nothing for the next.
+            // Confirmations do not carry over to the next level.
             self.level += 1;
             self.confirmed.clear();
         }
     }
 }
 
-/// How long after a fencing that failed, for the so manieth time in a row, it is asked for again.
+/// The back-off before fencing is requested again, after `failures` consecutive failures.
 #[must_use]
 pub fn pause(failures: u32, detect: Duration) -> Duration {
     (detect * 2u32.pow(failures.min(10))).min(LONGEST_PAUSE)
 }
 
-/// What the registry asks of one server about fencing.
+/// A fencing task that follows from the registry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Duty {
-    /// Fence it.
     Fence {
-        /// Which server.
         server: ServerName,
-        /// Which incarnation.
         incarnation: Incarnation,
     },
-    /// Ask for its fencing again, after a [`pause`].
+    /// Request fencing again, after a [`pause`].
     AskAgain {
-        /// Which server.
         server: ServerName,
-        /// Which incarnation.
         incarnation: Incarnation,
-        /// Why it should be fenced.
         because: String,
     },
-    /// This server is back: its devices let it in again.
+    /// This server is back: unfence it.
     Return {
-        /// The devices that it has to be registered with.
+        /// The devices that it must register with.
         devices: Vec<FenceName>,
     },
 }
 
-/// What `me` has to do; the first two only where it `leads`. Nobody fences itself: a device run by
-/// its own target cannot confirm anything.
+/// The tasks of `me`; `Fence` and `AskAgain` only if it `leads`. A server never runs a fencing device against
+/// itself, because that could confirm nothing.
 #[must_use]
 pub fn duties(state: &State, me: &ServerName, leads: bool) -> Vec<Duty> {
     let mut duties = Vec::new();
@@ -176,7 +165,7 @@ pub fn duties(state: &State, me: &ServerName, leads: bool) -> Vec<Duty> {
     duties
 }
 
-/// The devices with which a server has to be registered to reach its disks.
+/// The reservation devices with which a server must register to reach its disks.
 #[must_use]
 pub fn registered_with(state: &State, server: &ServerName) -> Vec<FenceName> {
     let Some(settings) = &state.settings else { return Vec::new() };
@@ -189,23 +178,22 @@ pub fn registered_with(state: &State, server: &ServerName) -> Vec<FenceName> {
     devices.iter().filter(reserves).map(|device| (*device).clone()).collect()
 }
 
-/// What the grantor of leases has to know of fencing.
+/// The fencing state that the lease grantor needs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Fences {
-    /// Servers that are never judged by time alone.
+    /// Servers with fencing devices, which a timeout alone never declares dead.
     pub guarded: BTreeSet<ServerName>,
-    /// Servers that are granted nothing: they shall be fenced, or they are and were not let in again.
+    /// Servers that get no lease: their fencing is pending, or confirmed and not yet lifted.
     pub withheld: BTreeSet<ServerName>,
-    /// Servers whose silence alone is reason enough: they take part, in a cluster that runs.
+    /// Active servers of a running cluster, for which silence is reason enough to fence.
     pub taking_part: BTreeSet<ServerName>,
-    /// The cluster is suspended: no fencing is asked for, since nothing is to happen by itself.
+    /// The cluster is suspended, so no fencing is requested automatically.
     pub suspended: bool,
-    /// A server that was not heard yet may still be booting: it has this long from the election.
+    /// The time from the election that a server gets to finish booting, if it has not been heard yet.
     pub patience: Duration,
 }
 
 impl Fences {
-    /// From the registry.
     #[must_use]
     pub fn of(state: &State) -> Self {
         let names = |of: &dyn Fn(&ServerName) -> bool| -> BTreeSet<ServerName> {
@@ -223,14 +211,14 @@ impl Fences {
     }
 }
 
-/// Whether a server has fencing devices: then its end is confirmed, never only waited for (R36).
+/// Whether a server has fencing devices, so that a takeover needs confirmation and not only a timeout (R36).
 #[must_use]
 pub fn is_guarded(state: &State, server: &ServerName) -> bool {
     state.servers.get(server).is_some_and(|entry| !entry.config.value.fencing.is_empty())
 }
 
-/// Whether a server may hold no lease and own nothing: it shall be fenced, or it has been fenced and
-/// was not let in again.
+/// Whether a server may hold no lease and own nothing: its fencing is pending, or confirmed and not yet
+/// lifted.
 #[must_use]
 pub fn is_withheld(state: &State, server: &ServerName) -> bool {
     let Some(Fencing { incarnation, state: fencing, .. }) =
@@ -246,8 +234,7 @@ pub fn is_withheld(state: &State, server: &ServerName) -> bool {
     }
 }
 
-/// Whether `me` gives way to `other`: the side that runs fewer groups, and of equals the higher
-/// number.
+/// Whether `me` yields to `other`: it runs fewer groups, or as many and has the higher number.
 #[must_use]
 pub fn gives_way(state: &State, me: &ServerName, other: &ServerName) -> bool {
     let rank = |server: &ServerName| {
@@ -260,24 +247,24 @@ pub fn gives_way(state: &State, me: &ServerName, other: &ServerName) -> bool {
 /// Why a confirmed power-off does not make the survivor of two the sole owner (R19).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unfit {
-    /// R15: nobody goes on alone during a change of voters, or out of any but a pair with this peer.
+    /// R15: the voters are changing, or are not exactly this server and the peer.
     #[error("the last voters in this server's log are not these two servers")]
     NotThePair,
-    /// R19: a fence remembers nothing, so this server does not know what happened before it booted.
+    /// R19: fencing keeps no record, so this server cannot know what happened before it booted.
     #[error(
         "this server has not replicated with the other one since it booted: it may lack what the other committed"
     )]
     NotInThisBoot,
-    /// No level of the other's devices proves that it is off.
+    /// None of the peer's fencing levels proves that it is off.
     #[error("no fencing device of the other server proves that it is off")]
     NoProof,
 }
 
-/// R19: whether fencing `peer` may break a tie of two: only for a server that has replicated with it
-/// in this boot, under a membership of these two that is also the last in its log.
+/// R19: whether fencing `peer` may break a two-node tie. This server must have replicated with the peer since
+/// it booted, and the last membership in its log must be exactly these two.
 ///
 /// # Errors
-/// Why not.
+/// The condition that is not met.
 pub fn may_break_tie(own: &OwnLog, peer: RaftId, replicated_in_this_boot: bool) -> Result<(), Unfit> {
     if own.configs != [BTreeSet::from([own.me, peer])] {
         return Err(Unfit::NotThePair);
@@ -285,12 +272,12 @@ pub fn may_break_tie(own: &OwnLog, peer: RaftId, replicated_in_this_boot: bool) 
     if replicated_in_this_boot || planted::is(Planted::ColdTie) { Ok(()) } else { Err(Unfit::NotInThisBoot) }
 }
 
-/// The levels that may break a tie of two: in each, some device proves that the server is off. A
-/// reservation protects only its disks, and a watchdog only says that time has passed.
+/// The levels that may break a two-node tie: those with a device that proves the server is off. A reservation
+/// protects only disks, and a watchdog proves only that time has passed.
 #[must_use]
 pub fn proving_levels(settings: &ClusterSettings, levels: &[Vec<FenceName>]) -> Vec<Vec<FenceName>> {
     let proves = |device: &FenceName| settings.fences.get(device).is_some_and(|c| c.kind.proves_off());
-    // What another device of the level proves needs no watchdog, which waits for the lease of a leader.
+    // Drop the watchdog: it waits on the leader's lease table, and another device supplies the proof.
     let waits = |device: &FenceName| {
         settings.fences.get(device).is_some_and(|config| matches!(config.kind, FenceKind::Watchdog))
     };

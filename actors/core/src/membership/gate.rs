@@ -1,17 +1,17 @@
-//! Who may speak for the cluster: the standing that every call of Raft carries, and the hold of a
-//! server that may be behind (R15, R24).
+//! Admission control for Raft calls. Every call carries the sender's membership position, and a server whose
+//! log may be stale is put on hold (R15, R24).
 //!
 //! ```text
 //!  free <----------------------------------------------- on hold
-//!    |   the log follows to a higher number, and it        ^ ^
-//!    |   votes again; or every other voter of its last     | |
-//!    |   membership is heard, and none knows of more       | |
-//!    +--- somebody has committed a higher number ----------+ |
-//!  start: two vote, and a tie-break is configured -----------+
+//!    |   its log reaches a higher number and it is a       ^ ^
+//!    |   voter; or every other voter of its last           | |
+//!    |   membership reports no higher number               | |
+//!    +--- a peer has committed a higher number ------------+ |
+//!  start: two voters, and a tie-break is configured ---------+
 //! ```
 //!
-//! On hold it stands for no election, sends no call of Raft, and votes for nobody that knows no
-//! more than itself: the other one may have gone on alone, and what is left is to listen.
+//! A server on hold starts no election, sends no Raft calls, and votes for no candidate whose membership is
+//! not newer than its own. Its peer may have continued alone, so it only listens.
 
 use std::collections::BTreeSet;
 
@@ -19,78 +19,75 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::RaftId;
 
-/// What a server says of its own log.
+/// A server's position in the sequence of membership changes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Standing {
-    /// Who.
     pub me: RaftId,
     /// The number of its last membership entry, committed or not; zero before the first.
     pub number: u64,
-    /// The number of the last one that it knows to be committed.
+    /// The number of the last one known to be committed.
     pub committed: u64,
 }
 
-/// The calls of Raft.
+/// The kinds of Raft call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Call {
-    /// Entries, or a sign of life, or a snapshot: from one who leads.
+    /// Entries, a heartbeat or a snapshot, from a leader.
     Append,
-    /// A vote, or the question whether there would be one, or leadership handed over.
+    /// A vote, a pre-vote or a leadership transfer.
     Vote,
 }
 
-/// Why a call of Raft is not answered.
+/// Why a Raft call is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[serde(rename_all = "snake_case")]
 pub enum Refused {
-    /// The caller lacks a committed change of members: it can lead nobody.
+    /// The caller lacks a committed membership change, so it cannot lead.
     #[error("the caller's log is older than membership {committed}, which is committed")]
     Stale {
         /// The number of that change.
         committed: u64,
     },
-    /// This server may itself be behind.
-    #[error("this server is on hold: the other one may have gone on alone")]
+    /// This server's own log may be stale.
+    #[error("this server is on hold: its peer may have continued alone")]
     OnHold,
-    /// This server is the only voter: whoever else leads, leads another cluster.
-    #[error("two servers have gone on alone: this one takes no entries from the other")]
+    /// Split brain: this server is the only voter, so another leader leads a different cluster.
+    #[error("split brain: both servers continued alone, so this one rejects the other's log entries")]
     Split,
 }
 
-/// One server's gate.
+/// One server's admission state.
 #[derive(Clone, Debug)]
 pub struct Gate {
     own: Standing,
     voters: BTreeSet<RaftId>,
-    /// On hold since its log had this number.
+    /// The membership number at which the hold began.
     hold: Option<u64>,
-    /// While on hold: the voters that were heard and know of nothing more.
+    /// While on hold: the voters that reported no higher number.
     heard: BTreeSet<RaftId>,
-    /// While on hold: one who leads has spoken, so votes may be given again.
+    /// While on hold: a leader has called, so this server may vote again.
     told: bool,
 }
 
 impl Gate {
-    /// A server whose log was not read yet.
+    /// For a server whose log has not been read yet.
     #[must_use]
     pub fn new(me: RaftId) -> Self {
         let own = Standing { me, ..Standing::default() };
         Self { own, voters: BTreeSet::new(), hold: None, heard: BTreeSet::new(), told: false }
     }
 
-    /// What this server says of itself.
     #[must_use]
     pub fn standing(&self) -> Standing {
         self.own
     }
 
-    /// Whether it only listens.
     #[must_use]
     pub fn on_hold(&self) -> bool {
         self.hold.is_some()
     }
 
-    /// From now on it only listens, until its log or the others say more.
+    /// Puts the server on hold, until its log or its peers show that it is current.
     pub fn hold(&mut self) {
         if self.hold.is_none() {
             (self.hold, self.told) = (Some(self.own.number), false);
@@ -98,12 +95,12 @@ impl Gate {
         }
     }
 
-    /// The record says that it may take part: it is in every quorum that there can be.
+    /// Ends the hold: the tie-break record shows that this server is in every possible quorum.
     pub fn lift(&mut self) {
         self.hold = None;
     }
 
-    /// The last membership in its own log.
+    /// Records the last membership in this server's log.
     pub fn log(&mut self, number: u64, committed: u64, voters: BTreeSet<RaftId>) {
         if number != self.own.number {
             self.heard.clear();
@@ -115,10 +112,10 @@ impl Gate {
         }
     }
 
-    /// Another server has said what its log has.
+    /// Records a peer's position.
     pub fn heard(&mut self, other: Standing) {
         if other.me == self.own.me || self.own.number == 0 {
-            return; // one that never was a member cannot be behind
+            return; // a server that never was a member cannot be stale
         }
         if other.committed > self.own.number {
             self.hold();
@@ -131,10 +128,10 @@ impl Gate {
         }
     }
 
-    /// Whether a call is answered.
+    /// Decides whether to accept a call.
     ///
     /// # Errors
-    /// Why not.
+    /// The reason for rejecting it.
     pub fn admit(&mut self, call: Call, from: Standing) -> Result<(), Refused> {
         let alone = self.voters.len() == 1 && self.voters.contains(&self.own.me);
         if alone && call == Call::Append {
@@ -183,7 +180,7 @@ mod tests {
 
     #[test]
     fn an_uncommitted_change_refuses_nobody() {
-        // The leader of five that wrote it is gone, and the others have elected without it.
+        // The leader that wrote it is gone, and the others held an election without it.
         let mut a = Gate::new(A);
         a.log(4, 3, BTreeSet::from([A, B, C]));
         assert_eq!(a.admit(Call::Append, says(B, 3, 3)), Ok(()));

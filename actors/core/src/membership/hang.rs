@@ -1,7 +1,7 @@
-//! Which parts of a node still move (O9): the synchronisation service, and the two that watch it.
+//! Hang detection for the synchronisation service and its two watchers.
 //!
-//! The guard hears a sign of life of each. One of them that is silent for the patience hangs; one
-//! that speaks again after such a silence did hang, and could not watch meanwhile.
+//! Each sends heartbeats to the guard. A component that is silent for the timeout is hung. One that resumes
+//! after such a silence was hung, and watched nothing in that time.
 
 use std::{collections::BTreeMap, fmt, time::Duration};
 
@@ -9,10 +9,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::time::Timestamp;
 
-/// So often the two watchers look, and give a sign of life. They may then be later than a lease's renewal may.
+/// Checks and heartbeats per lease by each watcher. This tolerates more delay than a lease renewal does.
 pub const LOOKS_A_LEASE: u32 = 4;
 
-/// What is watched.
+/// A watched component.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Watched {
@@ -20,12 +20,11 @@ pub enum Watched {
     Sync,
     /// Its first watcher, a thread of its own.
     Agent,
-    /// Its second watcher, which covers the gap while the first is started again.
+    /// Its second watcher, which covers the gap while the first restarts.
     Monitor,
 }
 
 impl Watched {
-    /// All of them.
     pub const ALL: [Self; 3] = [Self::Sync, Self::Agent, Self::Monitor];
 }
 
@@ -39,12 +38,11 @@ impl fmt::Display for Watched {
     }
 }
 
-/// A part that hangs, or did.
+/// A component that is or was hung.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Hang {
-    /// Which.
     pub part: Watched,
-    /// For so long nothing was heard of it.
+    /// How long it was silent.
     pub silent: Duration,
 }
 
@@ -54,23 +52,22 @@ impl fmt::Display for Hang {
     }
 }
 
-/// How long a part may be silent, while the cluster's times change: a shorter patience counts once the
-/// parts have had time to speak as often as it asks for.
+/// The hang timeout across timing changes. A shorter timeout takes effect only after the components have had
+/// time to adopt the faster heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Patience {
     present: Duration,
-    /// The longer one before, and until when it counts.
+    /// The previous, longer timeout, and until when it applies.
     before: Option<(Duration, Timestamp)>,
 }
 
 impl Patience {
-    /// This one, from the start.
     #[must_use]
     pub fn new(present: Duration) -> Self {
         Self { present, before: None }
     }
 
-    /// Another one from now on.
+    /// Changes the timeout.
     pub fn set(&mut self, present: Duration, now: Timestamp) {
         if present == self.present {
             return;
@@ -80,7 +77,7 @@ impl Patience {
         self.present = present;
     }
 
-    /// The one that counts.
+    /// The timeout in effect at `now`.
     #[must_use]
     pub fn at(&self, now: Timestamp) -> Duration {
         match self.before {
@@ -90,14 +87,14 @@ impl Patience {
     }
 }
 
-/// The last signs of life of one node's parts. A part counts from its first one on.
+/// The last heartbeat of each component. A component is watched from its first heartbeat on.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SignsOfLife {
     last: BTreeMap<Watched, Timestamp>,
 }
 
 impl SignsOfLife {
-    /// A part gave one at that moment. Answers the hang that it ends, if there was one.
+    /// Records a heartbeat. Returns the hang that it ends, if any.
     pub fn heard(&mut self, part: Watched, at: Timestamp, patience: Duration) -> Option<Hang> {
         let last = self.last.entry(part).or_insert(at);
         let silent = at.since(*last);
@@ -105,27 +102,26 @@ impl SignsOfLife {
         (silent >= patience).then_some(Hang { part, silent })
     }
 
-    /// The part that has been silent for the patience, the most important first. Everything that was
-    /// said by `now` must have been heard.
+    /// The most important component that has been silent for the timeout. All heartbeats sent by `now` must
+    /// have been recorded.
     #[must_use]
     pub fn overdue(&self, now: Timestamp, patience: Duration) -> Option<Hang> {
         let mut silent = self.last.iter().map(|(part, last)| Hang { part: *part, silent: now.since(*last) });
         silent.find(|hang| hang.silent >= patience)
     }
 
-    /// When the next of them is overdue, if nothing more is heard.
+    /// When the next component times out, if no more heartbeats arrive.
     #[must_use]
     pub fn next_overdue(&self, patience: Duration) -> Option<Timestamp> {
         self.last.values().min().map(|last| *last + patience)
     }
 
-    /// Whether no part has been heard yet.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.last.is_empty()
     }
 
-    /// Another node begins, or none runs.
+    /// Resets the state when the node restarts or exits.
     pub fn forget(&mut self) {
         self.last.clear();
     }
@@ -146,12 +142,12 @@ mod tests {
         let (long, short) = (Duration::from_secs(8), PATIENCE);
         let mut patience = Patience::new(long);
         patience.set(short, at(1000));
-        patience.set(short, at(9000)); // said again, it is no change
+        patience.set(short, at(9000)); // the same value again changes nothing
         assert_eq!((patience.at(at(1000)), patience.at(at(16_999))), (long, long));
         assert_eq!(patience.at(at(17_000)), short);
         patience.set(long, at(20_000));
         assert_eq!(patience.at(at(20_000)), long);
-        // Shortened twice in a row: the longest still counts.
+        // Shortened twice in a row: the longest still applies.
         patience.set(Duration::from_secs(2), at(21_000));
         patience.set(short, at(22_000));
         assert_eq!(patience.at(at(37_999)), long);

@@ -1,10 +1,9 @@
-//! The knob that sets itself (`detect = "auto"`).
+//! Adaptive failure detection timeout (`detect = "auto"`).
 //!
-//! What a smaller `detect` needs is that every lease is renewed in time, and only the leader sees that of all: how
-//! much later than planned each renewal came, whether a server paused, a network lost packets, a disk was slow or
-//! the leader itself. It takes the smallest value that leaves ample room for the worst of that, raises it as soon as
-//! half of the room was needed, and lowers it by one step after a calm time, which gets longer whenever it was too
-//! short.
+//! A lower `detect` is safe only if every lease is renewed in time. The leader sees how late each renewal is,
+//! whatever the cause: a paused server, packet loss, a slow disk or the leader itself. It picks the lowest
+//! value with ample margin for the worst delay, and raises it as soon as a renewal uses half of the margin.
+//! It lowers the value one step after a quiet period, which doubles with each raise.
 
 use std::{fmt, time::Duration};
 
@@ -18,29 +17,28 @@ use crate::{
     timing::Timing,
 };
 
-/// Below this beats cost more than the time that they save, and few resources stop within the guard's budget; who wants less
-/// says so (`least_detect`).
+/// The default minimum, which `least_detect` overrides. Below it, heartbeats cost more than they save, and
+/// few resources stop within the guard budget.
 pub const LEAST: Duration = Duration::from_millis(500);
-/// One of two servers has to find the other lost, ask the tie-break and be elected before its own lease ends. How long that
-/// takes shows in no renewal.
+/// The minimum with a tie-break. The survivor must detect the loss, win the tie-break and be elected within
+/// its lease, and renewals do not show how long that takes.
 const LEAST_WITH_TIE_BREAK: Duration = Duration::from_secs(1);
-/// What it can be set to, in milliseconds.
+/// The possible values, in milliseconds.
 const VALUES: [u64; 11] = [200, 300, 500, 700, 1000, 1500, 2000, 3000, 5000, 7000, 10_000];
-/// At first it is lowered after so long without a late renewal.
+/// The initial quiet period: the time without a late renewal before `detect` is lowered.
 const CALM: Duration = Duration::from_secs(30);
-/// After it had to be raised; twice as long each time.
+/// The quiet period after the first raise; it doubles with each further one.
 const CALM_AGAIN: Duration = Duration::from_secs(600);
 const CALM_MOST: Duration = Duration::from_secs(24 * 3600);
-/// After a change not all servers beat as they will.
+/// Delays are ignored for this long after a change, while servers adopt the new heartbeat interval.
 const SETTLES: Duration = Duration::from_secs(3);
 
-/// What it is set to, as the registry has it.
+/// The current value, as stored in the registry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Setting {
-    /// The value.
     #[serde(with = "millis")]
     pub detect: Duration,
-    /// How long no renewal may be late before it is lowered.
+    /// The time without a late renewal before it is lowered.
     #[serde(with = "millis")]
     pub calm: Duration,
     /// Why it was raised.
@@ -49,7 +47,7 @@ pub struct Setting {
 }
 
 impl Setting {
-    /// Before anybody has set it, with what is configured.
+    /// The initial setting, from the configured value.
     #[must_use]
     pub fn first(detect: Duration) -> Self {
         Self { detect, calm: CALM, late: None }
@@ -66,12 +64,10 @@ impl fmt::Display for Setting {
     }
 }
 
-/// A lease that was renewed too late.
+/// A late lease renewal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Late {
-    /// Whose.
     pub server: ServerName,
-    /// By how much.
     #[serde(with = "millis")]
     pub by: Duration,
 }
@@ -82,22 +78,23 @@ impl fmt::Display for Late {
     }
 }
 
-/// How late a renewal may be before the lease ends.
+/// The margin: how late a renewal may be before the lease expires.
 #[must_use]
 pub fn room(detect: Duration) -> Duration {
     let timing = Timing::automatic(detect, Duration::ZERO);
     timing.lease.saturating_sub(timing.beat * 3)
 }
 
-/// The least value that the settings allow.
+/// The lowest value that the settings allow.
 #[must_use]
 pub fn allowed(settings: &ClusterSettings) -> Duration {
     let said = settings.least_detect.unwrap_or(LEAST);
     if settings.votes.tie_break == TieBreak::None { said } else { said.max(LEAST_WITH_TIE_BREAK) }
 }
 
-/// The least value for this cluster now. Raft knows from its start how short its times can become, so less than [`LEAST`]
-/// needs servers that have all been started since that is allowed; and no witness, which goes by Raft's own timers.
+/// The lowest value that this cluster can use now. Raft's shortest timeouts are fixed when it starts, so a
+/// value below [`LEAST`] requires that every server has restarted since it was allowed. It also rules out a
+/// witness, which uses Raft's own timers.
 #[must_use]
 pub fn least(registry: &State) -> Duration {
     let Some(now) = registry.settings.as_ref().map(|settings| allowed(&settings.value)) else { return LEAST };
@@ -114,7 +111,7 @@ pub fn least(registry: &State) -> Duration {
     if registry.servers.iter().all(is_ready) { now } else { LEAST }
 }
 
-/// The times of such a cluster when it is set to this. One that breaks ties does without no beat.
+/// The cluster's timing for this `detect`. A cluster with a tie-break keeps the full heartbeat rate.
 #[must_use]
 pub fn timing(detect: Duration, settings: &ClusterSettings) -> Timing {
     if settings.votes.tie_break == TieBreak::None {
@@ -125,23 +122,23 @@ pub fn timing(detect: Duration, settings: &ClusterSettings) -> Timing {
     Timing { watchdog, clock_margin, automatic, ..Timing::from_detect(detect) }
 }
 
-/// From which value it is lowered to this one.
+/// The next higher value.
 #[must_use]
 pub fn above(detect: Duration) -> Option<Duration> {
     values().find(|value| *value > detect)
 }
 
-/// What it can be set to, from the least one on.
+/// The possible values, in ascending order.
 pub fn values() -> impl DoubleEndedIterator<Item = Duration> {
     VALUES.into_iter().map(Duration::from_millis)
 }
 
-/// The leader's judgement.
+/// The leader's controller for `detect`.
 ///
 /// ```text
-///            half of the room was needed
-///   set ────────────────────────────────────► set higher, calm for longer
-///    ▲ └── calm, and a lower one has room ──► set one lower
+///            a renewal used half of the margin
+///   set ────────────────────────────────────────► raise, with a longer quiet period
+///    ▲ └── quiet, and a lower value has margin ──► lower by one step
 /// ```
 #[derive(Clone, Debug)]
 pub struct Knob {
@@ -150,13 +147,13 @@ pub struct Knob {
 }
 
 impl Knob {
-    /// Somebody leads from now on, or it was set now.
+    /// Starts observing, after an election or a change of the value.
     #[must_use]
     pub fn new(now: Timestamp) -> Self {
         Self { since: now, worst: None }
     }
 
-    /// A renewal was late.
+    /// Records a late renewal.
     pub fn late(&mut self, late: Late, now: Timestamp) {
         let worse = self.worst.as_ref().is_none_or(|worst| late.by > worst.by);
         if worse && now.since(self.since) >= SETTLES {
@@ -164,7 +161,7 @@ impl Knob {
         }
     }
 
-    /// What it is to be set to instead of this.
+    /// The setting that should replace `present`, if any.
     pub fn decide(&mut self, present: &Setting, least: Duration, now: Timestamp) -> Option<Setting> {
         if present.detect < least {
             *self = Self::new(now);

@@ -1,4 +1,4 @@
-//! One heartbeat path to one peer: its state from the beats that arrive.
+//! The failure detector of one heartbeat path to one peer.
 
 use std::time::Duration;
 
@@ -8,41 +8,38 @@ use super::{
 };
 use crate::time::Timestamp;
 
-/// Beats over which loss is counted: no more than a number of the window has bits.
+/// The number of heartbeats over which loss is measured. Must fit the bits of `Link::window`.
 const WINDOW: u32 = 100;
-/// Whoever was told that a path is late is not told again for so many times its patience.
+/// After a warning that a path is late, further ones are suppressed for this many path timeouts.
 const QUIET: u32 = 100;
 
-/// What happens on a path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LinkEvent {
-    /// A beat arrived.
+    /// A heartbeat arrived.
     Beat {
-        /// The sender's count.
+        /// The sender's sequence number.
         seq: u64,
-        /// The round trip, when it answers one of ours.
+        /// The round-trip time, if it acknowledges one of ours.
         round_trip: Option<Duration>,
-        /// So long ago the sender has heard this server, as it says; `None` when it never has.
+        /// How long ago the sender last heard this server; `None` if never.
         heard_us: Option<Duration>,
     },
-    /// Time to look.
+    /// Time to check for a timeout.
     Tick,
 }
 
 /// A change of a path's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LinkChange {
-    /// Before.
     pub from: PathState,
-    /// Now.
     pub to: PathState,
-    /// Silent for so long when it changed.
+    /// How long the path had been silent.
     pub silent: Duration,
-    /// People want to know: it is lost, or heard again, or late for the first time in a while.
+    /// Worth reporting: the path is lost, has recovered, or is late for the first time in a while.
     pub news: bool,
 }
 
-/// One path.
+/// The state of one path.
 ///
 /// ```text
 /// Unknown --beat--> Normal --late--> Caution --lost--> Error
@@ -55,22 +52,21 @@ pub struct Link {
     last: Option<Timestamp>,
     latency: Duration,
     newest: Option<u64>,
-    /// Which of the last beats came: the lowest bit is the newest.
+    /// A bitmap of the heartbeats received; the lowest bit is the newest.
     window: u128,
-    /// When its present state began.
+    /// When the current state began.
     changed: Timestamp,
-    /// Since when beats have come without a break.
+    /// Since when heartbeats have arrived without interruption.
     heard_since: Timestamp,
-    /// When the peer has heard this server last, as it says.
+    /// When the peer last heard this server, by its own report.
     hears_us: Option<Timestamp>,
-    /// When it was last told to be late.
+    /// When the path was last reported as late.
     warned: Option<Timestamp>,
-    /// What was told of it last was bad.
+    /// The last report was a warning or an error.
     bad: bool,
 }
 
 impl Link {
-    /// A path on which nothing was heard yet.
     #[must_use]
     pub fn new(now: Timestamp) -> Self {
         Self {
@@ -88,7 +84,7 @@ impl Link {
         }
     }
 
-    /// Takes one event; answers a change of state, if there is one.
+    /// Handles one event, and returns the state change, if any.
     pub fn on(&mut self, event: LinkEvent, pace: &Pace, now: Timestamp) -> Option<LinkChange> {
         if let LinkEvent::Beat { seq, round_trip, heard_us } = event {
             if !self.is_heard() {
@@ -111,7 +107,7 @@ impl Link {
         } else {
             PathState::Normal
         };
-        // More patience is no sign of life.
+        // Only a heartbeat improves the state; a longer timeout does not.
         let mends = self.state == PathState::Error || to == PathState::Normal;
         if to == self.state || mends && event == LinkEvent::Tick {
             return None;
@@ -122,15 +118,15 @@ impl Link {
         Some(LinkChange { from, to, silent, news })
     }
 
-    /// Beats come, and the peer says that it has heard none of ours for as long as the path's patience:
-    /// only one direction works.
+    /// Whether the path works in one direction only: heartbeats arrive, but the peer reports none of ours for
+    /// the path's timeout.
     #[must_use]
     pub fn is_one_way(&self, pace: &Pace) -> bool {
         let heard_us = self.hears_us.map_or(self.heard_since, |at| at.max(self.heard_since));
         self.is_heard() && self.silent_since().since(heard_us) >= pace.lost
     }
 
-    /// A path that is late now and then is not worth a line each time.
+    /// Rate-limits the reports of a path that is occasionally late.
     fn is_news(&mut self, from: PathState, to: PathState, pace: &Pace, now: Timestamp) -> bool {
         match to {
             PathState::Caution => {
@@ -150,19 +146,18 @@ impl Link {
         }
     }
 
-    /// When it was heard last, or began.
+    /// When the last heartbeat arrived, or when watching began.
     #[must_use]
     pub fn silent_since(&self) -> Timestamp {
         self.last.unwrap_or(self.since)
     }
 
-    /// Whether beats arrive on it, if late.
+    /// Whether heartbeats arrive, even if late.
     #[must_use]
     pub fn is_heard(&self) -> bool {
         matches!(self.state, PathState::Normal | PathState::Caution)
     }
 
-    /// What there is to see.
     #[must_use]
     pub fn view(&self) -> PathView {
         PathView {
@@ -180,7 +175,7 @@ impl Link {
             let passed = u32::try_from(seq - newest).unwrap_or(u32::MAX);
             self.window = self.window.checked_shl(passed).unwrap_or(0) & ((1 << WINDOW) - 1);
         } else if newest - seq >= WINDOW.into() {
-            self.window = 0; // the peer has started to count again
+            self.window = 0; // the peer restarted its sequence
         } else {
             self.window |= 1 << (newest - seq);
             self.newest = Some(newest);
@@ -191,7 +186,7 @@ impl Link {
     }
 
     fn loss_percent(&self) -> u8 {
-        // From the oldest beat that came to the newest.
+        // From the oldest heartbeat received to the newest.
         let expected = u128::BITS - self.window.leading_zeros();
         let missing = expected - self.window.count_ones();
         u8::try_from(missing * 100 / expected.max(1)).unwrap_or(100)
@@ -262,12 +257,12 @@ mod tests {
             told.extend(changes.into_iter().flatten().filter(|c| c.news).map(|c| (round, c.to)));
         }
         assert_eq!(told, [(0, PathState::Caution), (0, PathState::Normal)]);
-        // Lost is news each time, and so is the return.
+        // Every loss is reported, and every recovery from one.
         link.on(LinkEvent::Tick, &LAN, ms(4000));
         assert_eq!(link.view().state, PathState::Error);
         assert_eq!(link.view().since, ms(4000));
         assert!(link.on(beat(900), &LAN, ms(4100)).is_some_and(|c| c.news && c.to == PathState::Normal));
-        // After a while, late is news again.
+        // After a while, lateness is reported again.
         link.on(beat(901), &LAN, ms(60_000));
         assert!(link.on(LinkEvent::Tick, &LAN, ms(60_200)).is_some_and(|c| c.news));
     }
@@ -285,7 +280,7 @@ mod tests {
         assert!(!one_way(2, None, 1299) && one_way(3, None, 1300));
         assert!(!one_way(4, ago(10), 1350), "heard again");
         assert!(!one_way(5, ago(250), 1590) && one_way(6, ago(300), 1640));
-        // Back after a cut of both directions: it has heard nothing meanwhile, as we have not.
+        // After an outage in both directions, the peer has heard nothing either.
         link.on(LinkEvent::Tick, &LAN, ms(9000));
         assert!(!link.is_one_way(&LAN), "nothing works");
         link.on(says(7, ago(7660)), &LAN, ms(9010));

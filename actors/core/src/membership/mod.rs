@@ -1,4 +1,4 @@
-//! Who is alive, who holds a lease, and whether this server may stay.
+//! Cluster membership: failure detection, elections, leases, fencing, and the two-node tie-break.
 
 pub mod alone;
 pub mod boot;

@@ -1,34 +1,33 @@
-//! How often a heartbeat path beats, and how long it may be silent.
+//! The heartbeat rate and timeouts of a path.
 //!
-//! What is needed at the pace of a lease is one thing: each server and the leader hear each other. Two that follow
-//! beat more slowly, and the more slowly the more of them there are: to all others together each sends no more than to
-//! the leader, so that what a server costs does not grow with the cluster.
+//! Only the paths between each server and the leader need the full rate. Followers send to each other more
+//! slowly as the cluster grows: a follower sends no more to all other followers together than to the leader,
+//! so its load does not depend on the cluster's size.
 
 use std::time::Duration;
 
 use super::lease::BEATS_A_ROUND;
 use crate::{config::HeartbeatPath, time::Timestamp, timing::Timing};
 
-/// A serial line carries 11 kB a second, for all that is said on it: five beats a second are enough.
+/// A serial line carries 11 kB/s in total: five heartbeats a second are enough.
 const COM_INTERVAL: Duration = Duration::from_millis(200);
-/// A shared disk has other things to do.
+/// Keeps the load on a shared disk low.
 const DISK_INTERVAL: Duration = Duration::from_millis(500);
-/// Two that follow send one beat in so many at most.
+/// Followers send each other at most every nth heartbeat.
 const FOLLOWERS: u64 = 4;
 
-/// How often beats are sent on a path, and how long it may be silent.
+/// A path's heartbeat rate and timeouts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pace {
-    /// One beat in so many of the synchronisation service's.
+    /// The path carries every nth heartbeat of the synchronisation service.
     pub every: u64,
-    /// Silent for so long, it is late: half the patience.
+    /// The silence after which it is late: half of `lost`.
     pub late: Duration,
-    /// Silent for so long, it is in Error.
+    /// The silence after which it is in Error.
     pub lost: Duration,
 }
 
 impl Pace {
-    /// A path's pace.
     #[must_use]
     pub fn of(path: &HeartbeatPath, timing: &Timing) -> Self {
         let slow = |interval: Duration| {
@@ -42,14 +41,14 @@ impl Pace {
         }
     }
 
-    /// One beat in so many, and patience for four of them.
+    /// Every nth heartbeat, with a timeout of four such intervals.
     #[must_use]
     pub fn one_in(every: u32, timing: &Timing) -> Self {
         let lost = timing.path_lost.max(timing.beat * every * 4);
         Self { every: every.into(), late: lost / 2, lost }
     }
 
-    /// That of a path between two of which neither leads, where so many others follow too.
+    /// The rate between two followers, given the number of other followers.
     #[must_use]
     fn between_followers(self, timing: &Timing, others: u64) -> Self {
         let every = self.every.max(FOLLOWERS).max(others);
@@ -58,33 +57,32 @@ impl Pace {
     }
 }
 
-/// The pace of one path, while leaders change.
+/// Switches one path between the full rate and the follower rate as leaders change.
 ///
 /// ```text
-/// Quick <--- one of the two leads, or nobody is known to ---> Slow
-///    \_ patient as before, until the other must have heard of it too _/
+/// Quick <--- one of the two leads, or no leader is known ---> Slow
+///    \_ keeps the long timeout until the peer must know of the change _/
 /// ```
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Turn {
-    /// When it became quick or slow.
+    /// When the rate last switched.
     turned: Option<Timestamp>,
-    /// It is slow.
     slow: bool,
-    /// So many others followed too, when it was slow last.
+    /// The number of other followers when it was last slow.
     others: u64,
 }
 
 impl Turn {
-    /// Whether both follow.
+    /// Whether both ends are followers.
     #[must_use]
     pub fn is_slow(&self) -> bool {
         self.slow
     }
 
-    /// The pace at this moment, of one that is `quick` where one of the two leads. Where both `follow`: how many others
-    /// do, too.
+    /// The current rate. `quick` applies if either end leads. If both follow, `follow` is the number of other
+    /// followers.
     pub fn pace(&mut self, quick: Pace, timing: &Timing, follow: Option<u64>, now: Timestamp) -> Pace {
-        // Where the cluster sets its times, the leader is asked once a round only.
+        // With `detect = "auto"`, followers contact the leader only once per round.
         let seldom = |others: u64| others.max(FOLLOWERS) * u64::from(BEATS_A_ROUND);
         self.others =
             follow.map_or(self.others, |others| if timing.automatic { seldom(others) } else { others });
@@ -138,7 +136,8 @@ mod tests {
             let slow = turn.pace(quick, &timing, Some(others), at(16));
             assert!(slow.every >= others && slow.every <= others.max(4), "{slow:?}");
             assert_eq!((slow.late, slow.lost), (timing.beat * slow.every as u32 * 2, slow.late * 2));
-            // When one of them leads, nobody is missed for a beat that was not due, and who is gone is missed soon.
+            // Once one of them leads, heartbeats that were not due are not missed, and a dead peer is still
+            // detected soon.
             assert_eq!(turn.pace(quick, &timing, None, at(1000)), Pace { every: 1, ..slow });
             assert_eq!(turn.pace(quick, &timing, None, at(1016)), quick);
         }

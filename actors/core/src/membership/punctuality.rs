@@ -1,9 +1,9 @@
-//! How regularly beats come on one path, and whether `detect` leaves room for it.
+//! Measures heartbeat jitter on one path, and checks that `detect` leaves enough margin for it.
 //!
-//! A beat that comes after half of a path's patience has eaten half of what separates a busy server
-//! from a lost one. Once is chance; again and again it says that the knob is too tight for this
-//! network or these machines, whichever of the two it is: what counts is the gap between two beats as
-//! they arrive. Gaps in which the path was really lost are another matter, and are told as such.
+//! A heartbeat that arrives after half of the path's timeout has used half of the margin that separates a
+//! busy server from a dead one. If that happens repeatedly, `detect` is too low for the network or the
+//! machines. Only the gaps between arrivals are measured. Outages are not counted as jitter; they are
+//! reported separately.
 
 use std::{collections::VecDeque, time::Duration};
 
@@ -16,33 +16,33 @@ use crate::{
     timing::Timing,
 };
 
-/// So many late beats within the window are too many.
+/// The number of late heartbeats in the window that triggers the warning.
 const TOO_MANY: usize = 3;
-/// The window: so many times a path's patience. A minute for a network with `detect = "1s"`.
+/// The window, in path timeouts: one minute for a LAN with `detect = "1s"`.
 const WINDOW: u32 = 200;
-/// A gap of so many times the patience is no lateness: the peer or its cable was away.
+/// A gap of this many timeouts is an outage of the peer or the link, not jitter.
 const AWAY: u32 = 2;
-/// What is advised: each is about half as much again as the one before, in every power of ten.
+/// Recommended values, in every power of ten; each is about 1.5 times the previous one.
 const VALUES: [u64; 6] = [10, 15, 22, 33, 50, 75];
-/// What one gap weighs in the mean deviation, as 1/16 (as for RTP, RFC 3550).
+/// Each gap has a weight of 1/16 in the mean deviation, as in RTP (RFC 3550).
 const WEIGHT: u32 = 16;
 
-/// Beats come too late, too often, for the patience of the path.
+/// Heartbeats are too often late for the path's timeout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TooTight {
-    /// The longest gap between two beats lately.
+    /// The longest recent gap between two heartbeats.
     #[serde(with = "millis")]
     pub worst: Duration,
-    /// What the path waits before it is lost.
+    /// The path's timeout.
     #[serde(with = "millis")]
     pub patience: Duration,
-    /// A `detect` that leaves room for more than the longest gap.
+    /// A `detect` with margin beyond the longest gap.
     #[serde(with = "millis")]
     pub fits: Duration,
 }
 
 impl TooTight {
-    /// What operators read of it.
+    /// The warning for operators.
     #[must_use]
     pub fn sentence(&self, server: &ServerName, path: &NetworkName, detect: Duration) -> String {
         format!(
@@ -56,7 +56,7 @@ impl TooTight {
     }
 }
 
-/// The beats of one path as they come.
+/// The jitter and late heartbeats of one path.
 ///
 /// ```text
 ///       3 late beats within the window
@@ -68,19 +68,19 @@ impl TooTight {
 pub struct Punctuality {
     last: Option<Timestamp>,
     jitter: Duration,
-    /// When late beats came, and after which gap.
+    /// The arrival time and gap of each late heartbeat.
     late: VecDeque<(Timestamp, Duration)>,
     tight: bool,
 }
 
 impl Punctuality {
-    /// The mean deviation of the gaps from the beat.
+    /// The mean deviation of the gaps from the heartbeat interval.
     #[must_use]
     pub fn jitter(&self) -> Duration {
         self.jitter
     }
 
-    /// A beat came.
+    /// Records a heartbeat.
     pub fn heard(&mut self, timing: &Timing, pace: &Pace, now: Timestamp) {
         let Some(last) = self.last.replace(now) else { return };
         let gap = now.since(last);
@@ -97,9 +97,9 @@ impl Punctuality {
         }
     }
 
-    /// Whether the knob is too tight for this path, as of now.
+    /// Checks whether `detect` is too low for this path.
     pub fn judge(&mut self, timing: &Timing, pace: &Pace, now: Timestamp) -> Option<TooTight> {
-        // After a change of the knob only what would be late by the present one still is.
+        // After a change of `detect`, keep only the gaps that are late by the new value.
         self.late.retain(|(at, gap)| now.since(*at) < pace.lost * WINDOW && *gap >= pace.late);
         let enough = if self.tight { 1 } else { TOO_MANY };
         self.tight = self.late.len() >= enough;
@@ -108,14 +108,14 @@ impl Punctuality {
     }
 }
 
-/// The `detect` with which such a gap and half as much would not be late, as one of a few values: what
-/// differs a little from day to day and from path to path gives the same advice.
+/// The `detect` at which 1.5 times this gap is not late. It is rounded up to a few values, so that small
+/// differences between days and paths give the same advice.
 fn fitting(timing: &Timing, pace: &Pace, worst: Duration) -> Duration {
     let needed = timing.detect.as_nanos() * worst.as_nanos() * 3 / 2 / pace.late.as_nanos().max(1);
     advised(needed).unwrap_or(timing.detect)
 }
 
-/// The least of the values that are advised which has so many nanoseconds.
+/// The lowest recommended value of at least `needed` nanoseconds.
 pub(super) fn advised(needed: u128) -> Option<Duration> {
     let decades = (0..7).map(|power| 10u64.pow(power));
     let mut values = decades.flat_map(|ten| VALUES.map(|value| Duration::from_millis(value * ten)));
@@ -165,7 +165,7 @@ mod tests {
         let tight = path.beats(&[50, 160, 50, 210, 50, 170]);
         let ms = Duration::from_millis;
         assert_eq!(tight, Some(TooTight { worst: ms(210), patience: ms(300), fits: ms(2200) }));
-        // Still so until none is left in the window: one that comes and goes is not told each time.
+        // The warning stays until the window has no late heartbeat, so that it does not flap.
         assert!(path.beats(&[50; 1000]).is_some());
         assert_eq!(path.beats(&[50; 300]), None);
         assert_eq!(path.beats(&[160, 50, 160, 50]), None, "counted anew");
@@ -184,7 +184,7 @@ mod tests {
     fn a_path_that_was_away_was_not_late() {
         let mut path = Path::new();
         assert_eq!(path.beats(&[50, 5000, 50, 600, 50, 60_000, 50]), None);
-        // But one that was missed for longer than its patience and came again was.
+        // A gap just over the timeout does count as late.
         assert!(path.beats(&[350, 50, 420, 50, 599]).is_some());
     }
 

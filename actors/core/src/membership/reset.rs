@@ -1,47 +1,46 @@
-//! Fencing by the target's own watchdog: when it has reset its machine for certain.
+//! Watchdog fencing: the time by which a server has certainly stopped or been reset.
 //!
-//! A guard pets its watchdog only while the reset that this puts off still comes by the end of its lease,
-//! its budget and what the watchdog adds (R9, R10). So nothing of a server runs any more once the takeover
-//! wait has passed since its last grant: its guard has stopped everything, or is gone and the watchdog has
-//! reset the machine. That holds only for a guard that told that it has armed one, and from the last grant
-//! that was given: so the leader that waits is one that grants nothing more to that server.
+//! A guard pets its watchdog only while the postponed reset still falls within the lease, the guard budget
+//! and the watchdog's share (R9, R10). One takeover wait after the last grant, the guard has therefore
+//! stopped everything, or is dead and the watchdog has reset the machine. This holds only if the guard has
+//! reported an armed watchdog, and only from the last grant, so the leader that waits must be withholding
+//! grants from that server.
 //!
-//! It proves that time has passed, on a machine for which time passes. A virtual machine that is frozen
-//! takes its watchdog along: so it breaks no tie (R19), and R36 says what can be left.
+//! It proves only that time has passed. Pausing a virtual machine pauses its watchdog too, so this cannot
+//! break a tie (R19); R36 describes the remaining risk.
 
 use std::time::Duration;
 
 use crate::{ids::ServerName, registry::State, time::Timestamp, timing::Timing};
 
-/// Why a watchdog cannot confirm anything.
+/// Why a watchdog cannot confirm the fencing.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NoReset {
-    /// There are no times yet, or no such server.
+    /// There are no settings yet, or no such server.
     #[error("{0} is not known")]
     NotKnown(ServerName),
-    /// The guard of its present incarnation has not told of one.
+    /// The guard of the current incarnation has not reported a watchdog.
     #[error(
-        "the guard of {0} has told of no watchdog: nothing resets that machine when its guard is gone \
-         (start it with --watchdog)"
+        "the guard of {0} has reported no watchdog, so nothing resets that machine if the guard dies (start it with --watchdog)"
     )]
     NoWatchdog(ServerName),
-    /// This server is not the one that would grant it a lease, or would still do so.
-    #[error("this server does not lead, or would still renew the lease of {0}")]
+    /// This server is not the leader, or is not withholding grants.
+    #[error("this server is not the leader, or would still renew the lease of {0}")]
     StillGranted(ServerName),
 }
 
-/// The times of the cluster for a server whose watchdog has this time-out, whatever is configured.
+/// The timing for a server whose watchdog has this timeout, even if the configured one is shorter.
 #[must_use]
 pub fn with_watchdog(timing: &Timing, timeout: Duration) -> Timing {
     let timing = Timing { watchdog: timing.watchdog.max(timeout), ..timing.clone() };
     Timing { clock_margin: timing.clock_margin.max(timing.least_clock_margin()), ..timing }
 }
 
-/// When a server has stopped or been reset for certain. `until`: the last moment of a lease that it may
-/// hold, as the leader's table has it; `None` where this server grants it more.
+/// When a server has certainly stopped or been reset. `until` is its latest lease expiry in the leader's
+/// table; `None` if grants are not withheld.
 ///
 /// # Errors
-/// Why that is not known.
+/// Why no such time can be given.
 pub fn reset_by(state: &State, server: &ServerName, until: Option<Timestamp>) -> Result<Timestamp, NoReset> {
     let bound = state.lease_bound(server).ok_or_else(|| NoReset::NotKnown(server.clone()))?;
     let presence = state.presence(server).ok_or_else(|| NoReset::NotKnown(server.clone()))?;
@@ -60,7 +59,7 @@ mod tests {
         assert_eq!(with_watchdog(&plain, Duration::from_millis(600)).takeover_wait(), plain.takeover_wait());
         let slow = with_watchdog(&plain, Duration::from_secs(2));
         assert_eq!(slow.check(), Ok(()));
-        // 1300 ms more are counted, and two elevenths of them for the clocks.
+        // 1300 ms more, plus 2/11 of that for clock drift.
         let more = slow.takeover_wait() - plain.takeover_wait();
         assert_eq!(more, Duration::from_millis(1300 + 400 - 164));
         let configured = Timing { watchdog: Duration::from_secs(5), ..plain };

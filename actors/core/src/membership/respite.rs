@@ -16,16 +16,15 @@ use crate::{
     time::Timestamp,
 };
 
-/// Ends that are older than this are forgotten.
+/// Expiries older than this are forgotten.
 const LATELY: Duration = Duration::from_secs(600);
-/// Once is chance.
+/// The number of expiries that carry no penalty.
 const FREE: u32 = 1;
-/// The first pause; each further one is twice as long,
+/// The first penalty; each further one is twice as long.
 const FIRST: Duration = Duration::from_secs(10);
-/// up to this.
 const LONGEST: Duration = Duration::from_secs(300);
 
-/// How long a server rests whose leases have ended so many times lately.
+/// How long a server is avoided after `ends` recent lease expiries.
 #[must_use]
 pub fn pause(ends: u32) -> Duration {
     match ends.checked_sub(FREE + 1) {
@@ -34,7 +33,7 @@ pub fn pause(ends: u32) -> Duration {
     }
 }
 
-/// How often leases ended, as one server has seen it in the registry since its node started.
+/// The lease expiries of each server that this node has seen in the registry since it started.
 #[derive(Clone, Debug, Default)]
 pub struct Respites {
     servers: BTreeMap<ServerName, Seen>,
@@ -44,21 +43,21 @@ pub struct Respites {
 struct Seen {
     incarnation: Incarnation,
     boot: Option<BootId>,
-    /// It had said that it stops: what comes next is no relapse.
+    /// It stopped cleanly, so its next incarnation does not count as a flap.
     left: bool,
     ends: VecDeque<Timestamp>,
 }
 
 impl Respites {
-    /// A server as the registry has it now. Answers for how long it rests, if that begins.
+    /// Observes a server's current presence. Returns the penalty, if one begins.
     pub fn look(&mut self, server: &ServerName, presence: &Presence, now: Timestamp) -> Option<Duration> {
         let fresh = Seen::first(presence);
         let Some(seen) = self.servers.get_mut(server) else {
             self.servers.insert(server.clone(), fresh);
             return None;
         };
-        // A node that ended by itself counts too: it cannot be told apart, and needs the same. A new boot
-        // has another cause.
+        // A node that crashed counts too: it looks the same, and needs the same treatment. A reboot does not
+        // count.
         let again = seen.incarnation != fresh.incarnation && seen.incarnation.0 > 0;
         let relapsed = again && seen.boot == fresh.boot && !seen.left;
         let mut ends = std::mem::take(&mut seen.ends);
@@ -70,7 +69,7 @@ impl Respites {
         Some(pause(seen.count())).filter(|pause| relapsed && !pause.is_zero())
     }
 
-    /// Who rests now.
+    /// The servers that are currently avoided.
     #[must_use]
     pub fn resting(&self, now: Timestamp) -> BTreeSet<ServerName> {
         let rests = |seen: &Seen| seen.ends.back().is_some_and(|last| now < *last + pause(seen.count()));

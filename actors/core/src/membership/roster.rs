@@ -1,14 +1,13 @@
-//! The next step of a leader that keeps the voters and the tie-break record in step (R15, R17,
-//! R20).
+//! Plans the leader's next step in reconciling the voter set with the tie-break record (R15, R17, R20).
 //!
-//! The record names only servers that are in every quorum. So it is narrowed to the leader, or
-//! closed, before the voters change away from two; and it is widened to both only after both have
-//! the entry that makes them the two. A leader commits what it means to write between reading and
-//! writing: one that leads no more cannot.
+//! The record names only servers that are in every quorum. Before the voters change away from a pair, it is
+//! therefore narrowed to the leader or set to `Majority`. It is widened to a pair only after both servers
+//! have that membership entry. Between reading and writing the record, the leader commits its intent to the
+//! registry, which a deposed leader cannot do.
 //!
-//! Every write has a higher number than what it replaces, and a note in the registry that is not
-//! older. While the last note has a higher number than the record, the write of an earlier leader
-//! may still be under way, and the voters stay as they are.
+//! Every write has a higher number than the record it replaces, and a registry note that is at least as new.
+//! While the last note's number is above the record's, an earlier leader's write may still be in flight, and
+//! the voters do not change.
 
 use std::collections::BTreeSet;
 
@@ -19,94 +18,85 @@ use crate::{
     registry::fencing::TieBreakNote,
 };
 
-/// What is known of the record.
+/// The result of reading the record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Found {
-    /// Nothing: it was not read since this server leads.
+    /// Not read since this server became the leader.
     NotRead,
-    /// It cannot be reached, or used; why.
+    /// Unreachable or unusable, with the reason.
     Unknown(String),
-    /// What was read.
     Read(Option<Record>),
 }
 
-/// What the step is chosen from.
 #[derive(Clone, Debug)]
 pub struct Input<'a> {
-    /// This server, which leads.
+    /// This server, the leader.
     pub me: RaftId,
-    /// The registry's.
+    /// The registry's cluster ID.
     pub lineage: &'a Lineage,
-    /// The voters in the last membership entry; two sets while they change.
+    /// The voters in the last membership entry; two sets during a change.
     pub configs: &'a [BTreeSet<RaftId>],
     /// The number of that entry.
     pub number: u64,
-    /// It is committed.
+    /// Whether that entry is committed.
     pub committed: bool,
-    /// Who should vote.
+    /// The desired voters.
     pub wanted: &'a BTreeSet<RaftId>,
-    /// Where the record is kept; `None` where there is no register.
+    /// Where the record is stored; `None` if the tie-break keeps no record.
     pub place: Option<&'a str>,
-    /// What is there.
     pub found: &'a Found,
-    /// What was committed of it.
+    /// The last committed note about the record.
     pub note: Option<&'a TieBreakNote>,
 }
 
-/// One step.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Change the voters, with this number. The same voters again only get the number.
+    /// Change the voters. An unchanged set only gets the new number.
     Vote {
-        /// Who votes.
         voters: BTreeSet<RaftId>,
         /// The number of the new membership.
         number: u64,
     },
-    /// Read the record.
     Read,
-    /// Commit the note, then put the record in the place of what was read.
+    /// Commit the note, then compare-and-swap the record.
     Write {
-        /// What was read.
         from: Option<Record>,
-        /// What it shall be.
         to: Record,
     },
-    /// Commit what the record is.
+    /// Commit a note of the record's value.
     Note {
-        /// The record.
         record: Record,
-        /// It is there.
+        /// The record exists in its store.
         made: bool,
     },
-    /// The record names another voter: only that one may change it.
+    /// Transfer leadership: the record names another voter, and only that one may change it.
     HandOver(RaftId),
 }
 
-/// What an operator has to mend.
+/// A problem that an operator must fix.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Trouble {
-    /// R17: it was there once. It is not made anew by itself.
-    #[error("the tie-break record is gone from its place ({0}); it is not made again by itself")]
+    /// R17: the record once existed. It is not recreated automatically.
+    #[error("the tie-break record is missing from its store ({0}); it is not recreated automatically")]
     Lost(String),
     /// R24.
-    #[error("the tie-break record at {0} belongs to another cluster, or to another life of it")]
+    #[error("the tie-break record at {0} belongs to another cluster, or has another cluster ID")]
     Foreign(String),
-    /// Somebody else goes on alone by it.
-    #[error("the tie-break record names store {0}, which does not vote here")]
+    /// The record lets a non-voter continue alone.
+    #[error("the tie-break record names Raft id {0}, which is not a voter here")]
     Taken(RaftId),
-    /// It cannot be read.
+    /// The record cannot be read.
     #[error("{0}")]
     Unknown(String),
 }
 
-/// Chooses the next step; `None` when nothing is to be done now.
+/// Chooses the next step; `None` if there is nothing to do now.
 ///
 /// # Errors
-/// What keeps it from doing what is due.
+/// The problem that blocks the step.
 pub fn next_step(input: &Input<'_>) -> Result<Option<Step>, Trouble> {
     let Some(last) = input.configs.last() else { return Ok(None) };
-    // The leader of a change that it is not part of hands over first, as one that leaves does.
+    // A leader that the change removes first transfers leadership, as a leaving one does.
     if !input.committed || !last.contains(&input.me) {
         return Ok(None);
     }
@@ -118,7 +108,7 @@ pub fn next_step(input: &Input<'_>) -> Result<Option<Step>, Trouble> {
     }
 }
 
-/// A higher number than any that was ever written.
+/// A number above all that were ever written.
 fn next_number(input: &Input<'_>, record: Option<&Record>) -> u64 {
     let noted = input.note.map_or(0, |note| note.record.number);
     input.number.max(noted).max(record.map_or(0, |record| record.number)) + 1
@@ -128,8 +118,8 @@ fn vote(input: &Input<'_>, voters: &BTreeSet<RaftId>, record: Option<&Record>) -
     Step::Vote { voters: voters.clone(), number: next_number(input, record) }
 }
 
-/// Whether a record that was made elsewhere still lets one of these two claim: it does no more once
-/// both logs have a higher number.
+/// Whether a record in a previous store still lets one of the pair claim. That ends once both logs have a
+/// higher number.
 fn claimable_elsewhere(input: &Input<'_>) -> bool {
     let pair = |note: &&TieBreakNote| matches!(note.record.mode, Mode::Pair(..));
     input.note.filter(pair).is_some_and(|note| note.record.number >= input.number)
@@ -172,7 +162,7 @@ fn with_record(
     if let Mode::Sole(other) = record.mode
         && other != input.me
     {
-        // R15: an owner may go on alone at any moment, so nobody else may change its record.
+        // R15: the sole owner may continue alone at any moment, so no other server may change its record.
         let votes = input.configs.iter().all(|config| config.contains(&other));
         return if votes { Ok(Some(Step::HandOver(other))) } else { Err(Trouble::Taken(other)) };
     }
@@ -200,7 +190,7 @@ fn with_record(
     Ok(Some(bring_in_step(input, last, record)))
 }
 
-/// A record that was never made at this place.
+/// The step when this store has never had a record.
 fn found(input: &Input<'_>, last: &BTreeSet<RaftId>, moved: bool, due: bool, changing: bool) -> Step {
     let noted = input.note.map_or(0, |note| note.record.number);
     if changing && due {
@@ -212,12 +202,12 @@ fn found(input: &Input<'_>, last: &BTreeSet<RaftId>, moved: bool, due: bool, cha
     write(input, None, input.number, mode_of(last))
 }
 
-/// The record after a claim, or after the voters have changed.
+/// Updates the record after a claim or a change of voters.
 fn bring_in_step(input: &Input<'_>, last: &BTreeSet<RaftId>, record: &Record) -> Step {
     let noted = input.note.map_or(0, |note| note.record.number);
     let mode = mode_of(last);
     match mode {
-        // R15: only with the number of the entry that both have.
+        // R15: only with the number of the entry that both servers have.
         Mode::Pair(..) if input.number > record.number && input.number >= noted => {
             write(input, Some(record), input.number, mode)
         }
@@ -233,7 +223,7 @@ fn write(input: &Input<'_>, from: Option<&Record>, number: u64, mode: Mode) -> S
     Step::Write { from: from.cloned(), to }
 }
 
-/// What the record says while these vote, and nothing changes.
+/// The record's mode for a stable set of voters.
 fn mode_of(voters: &BTreeSet<RaftId>) -> Mode {
     let mut ids = voters.iter();
     match (ids.next(), ids.next(), ids.next()) {

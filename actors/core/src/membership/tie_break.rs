@@ -1,17 +1,17 @@
-//! The tie-break of two servers: one durable record that is changed only by compare-and-swap and
-//! never expires (R14 to R17).
+//! The two-node tie-break: one durable record that changes only by compare-and-swap and never expires (R14 to
+//! R17).
 //!
 //! ```text
 //!            {A, B} committed on both (release)
 //!  Sole(A) ------------------------------------> Pair(A, B) --claim by B--> Sole(B)
 //!     ^  \______ claim by A: Sole(A), n + 1             |
-//!     |                                                  | a change of members begins (narrow)
+//!     |                                                  | a membership change begins (narrow)
 //!     +--------------------------------------------------+
-//!  Majority: three or more vote; nobody may claim
+//!  Majority: three or more voters; no claim is allowed
 //! ```
 //!
-//! While it says `Pair` at `n`, every commit needs both, so each log has every committed entry. The
-//! survivor swaps it to `Sole` at `n + 1`, and from then on is part of every quorum.
+//! While the record is `Pair` at `n`, every commit needs both servers, so each log has every committed entry.
+//! The survivor swaps it to `Sole` at `n + 1`, and from then on is part of every quorum.
 
 use std::{collections::BTreeSet, fmt};
 
@@ -22,26 +22,24 @@ use crate::{
     planted::{self, Planted},
 };
 
-/// The record.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Record {
-    /// Whose: another lineage's is refused (R17, R24).
+    /// The cluster ID; a record with another one is refused (R17, R24).
     pub lineage: Lineage,
-    /// Grows with each change of members; the same number stands in the membership entries.
+    /// Increases with each membership change; the membership entries carry the same number.
     pub number: u64,
-    /// Who may go on alone.
     pub mode: Mode,
 }
 
-/// Who may go on alone. Servers are named by their stores: a new store is a new Raft id (R23).
+/// Which servers may continue alone. They are named by Raft id, which is new for each new data store (R23).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Mode {
-    /// Nobody: a majority of three or more votes decides.
+    /// None: a majority of three or more voters decides.
     Majority,
     /// Either of the two, by claiming.
     Pair(RaftId, RaftId),
-    /// This one.
+    /// Only this one.
     Sole(RaftId),
 }
 
@@ -61,55 +59,47 @@ impl fmt::Display for Record {
     }
 }
 
-/// What a server knows from its own durable log: its last membership entry, committed or not.
+/// The last membership entry in a server's own durable log, committed or not.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OwnLog {
-    /// Its registry.
     pub lineage: Lineage,
-    /// Its store.
     pub me: RaftId,
     /// The number in the membership entry.
     pub number: u64,
-    /// The voters; two sets while a change is under way.
+    /// The voters; two sets during a change.
     pub configs: Vec<BTreeSet<RaftId>>,
 }
 
-/// Why a server may not go on alone.
+/// Why a server may not continue alone.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// R17: it was never made, or it is lost. Never "nobody has claimed".
+    /// R17: the record was never created, or is lost. This never means "unclaimed".
     #[error("there is no tie-break record")]
     Blank,
     /// R24.
-    #[error("the tie-break record belongs to another cluster or to another life of it")]
+    #[error("the tie-break record belongs to another cluster, or has another cluster ID")]
     Foreign,
-    /// Three or more vote.
+    /// There are three or more voters.
     #[error("a majority of the voters decides, not the tie-break")]
     MajorityDecides,
     /// The other server has claimed.
-    #[error("the other server (store {0}) goes on alone")]
+    #[error("the other server (Raft id {0}) continues alone")]
     Taken(RaftId),
-    /// This server's store has no part in it.
-    #[error("this server's store is not named by the tie-break record")]
+    #[error("this server's Raft id is not named by the tie-break record")]
     NotNamed,
-    /// R17: the record is older than the log, or the log older than the record.
+    /// R17: the record or the log is stale.
     #[error("the tie-break record has number {record}, this server's log {log}")]
-    OtherNumber {
-        /// The record's.
-        record: u64,
-        /// The log's.
-        log: u64,
-    },
-    /// R15: nobody claims during a change of members.
+    OtherNumber { record: u64, log: u64 },
+    /// R15: no claim is allowed during a membership change.
     #[error("a change of voters is under way")]
     ChangeUnderWay,
 }
 
-/// What to swap the record for, to go on alone. The same record when it is ours already: then only
-/// the log has to follow (a crash after the swap, R16).
+/// The record to swap in, in order to continue alone. If the record is already ours it is returned unchanged,
+/// and only the log must follow (a crash after the swap, R16).
 ///
 /// # Errors
-/// Why not.
+/// Why this server may not claim.
 pub fn claim(record: Option<&Record>, own: &OwnLog) -> Result<Record, Refusal> {
     if record.is_none() && planted::is(Planted::BlankIsFree) {
         let number = own.number + 1;
@@ -139,11 +129,11 @@ pub fn claim(record: Option<&Record>, own: &OwnLog) -> Result<Record, Refusal> {
     }
 }
 
-/// Whether a server that starts may take part in elections: it is in every quorum that the record
-/// allows, or a majority decides and its log is not older (R15).
+/// Whether a starting server may take part in elections: it is in every quorum that the record allows, or a
+/// majority decides and its log is not older (R15).
 ///
 /// # Errors
-/// Why not: it stays on hold, as one who only listens.
+/// Why it stays on hold.
 pub fn may_elect(record: Option<&Record>, own: &OwnLog) -> Result<(), Refusal> {
     let record = belonging(record, own)?;
     let other_number = Refusal::OtherNumber { record: record.number, log: own.number };

@@ -1,19 +1,19 @@
-//! The times by which a server goes while the cluster's are being changed.
+//! The effective timing while a timing change spreads through the cluster.
 //!
-//! Servers hear of a change one after the other, and what they had promised by the old times they keep: a
-//! lease of ten seconds lasts ten seconds. So for a while everybody is as patient as under the more patient of both
-//! sets, and beats as often as under the faster one (R9).
+//! Servers learn of a change at different moments, and a lease granted under the old timing keeps its length.
+//! During the transition every server therefore uses the longer timeouts and the faster heartbeat of the two
+//! settings (R9).
 //!
-//! Leases are granted by the new times at once, and waited for by the old ones for longer than any of those can last. Were
-//! both to end together, the last long lease would outlast what the next leader waits. This memory ends with the node:
-//! from level 11 on, the registry's [lease bounds](crate::registry::lease_bounds) are what a takeover relies on.
+//! Grants use the new lease at once, while takeovers use the old wait until no old lease can remain. If both
+//! switched together, the last long lease would outlast the next leader's wait. This state is lost when the
+//! node exits: from level 11 on, takeovers rely on the registry's [lease
+//! bounds](crate::registry::lease_bounds).
 //!
-//! Raft knows from its start only how long a vote is waited for, and how long a silent leader is taken to be one.
-//! Where that is longer than the silence after which a leader is to be replaced now, the old times count until every
-//! node has started anew.
+//! Raft's vote timeout and leader timeout are fixed when it starts. If that leader timeout is longer than the
+//! new one, the old timing applies until every node has restarted.
 //!
 //! ```text
-//!  Settled ──set──► Changing: before and now, each by its safer side ──all go by the new ones──► Settled
+//!  Settled ──set──► Changing: the safer of each old and new value ──all use the new timing──► Settled
 //! ```
 
 use std::time::Duration;
@@ -26,27 +26,26 @@ use crate::{
     timing::Timing,
 };
 
-/// See the module.
 #[derive(Clone, Debug)]
 pub struct Times {
     configured: Timing,
-    /// What others may still go by, and since when they have been told not to.
+    /// Earlier timings that peers may still use, and when each was replaced.
     before: Vec<(Timing, Timestamp)>,
 }
 
-/// The times of one moment. All are the configured ones, unless those were changed lately.
+/// The effective timing. It equals the configured one, except shortly after a change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Present {
-    /// For beats, paths and elections.
+    /// For heartbeats, paths and elections.
     pub timing: Timing,
-    /// How long a lease lasts that is granted now.
+    /// The length of a lease that is granted now.
     pub granted: Duration,
-    /// By which a takeover waits.
+    /// For the takeover wait.
     pub waited: Timing,
 }
 
 impl Present {
-    /// Where nothing was changed.
+    /// With no change in progress.
     #[must_use]
     pub fn settled(timing: Timing) -> Self {
         Self { granted: timing.lease, waited: timing.clone(), timing }
@@ -54,13 +53,12 @@ impl Present {
 }
 
 impl Times {
-    /// At a start, with what is configured.
     #[must_use]
     pub fn new(configured: Timing) -> Self {
         Self { configured, before: Vec::new() }
     }
 
-    /// What is configured now.
+    /// Sets the configured timing.
     pub fn set(&mut self, configured: &Timing, now: Timestamp) {
         if self.configured != *configured {
             let before = std::mem::replace(&mut self.configured, configured.clone());
@@ -68,13 +66,13 @@ impl Times {
         }
     }
 
-    /// Somebody may go by these: what was configured before, also where that was before this node's start.
+    /// Adds an earlier timing that peers may still use, even one from before this node started.
     pub fn remember(&mut self, before: Timing, now: Timestamp) {
         self.before.push((before, now));
     }
 
-    /// These held before the last change, which may have been just before this node's start: their leases are waited
-    /// for, and nothing else goes by them.
+    /// Adds the timing from before the last change, which may have just preceded this node's start. It
+    /// affects only the takeover wait.
     pub fn wait_for(&mut self, before: Timing, now: Timestamp) {
         if before.takeover_wait() > self.configured.takeover_wait() {
             let since = now.before(before.lease / 2);
@@ -82,8 +80,8 @@ impl Times {
         }
     }
 
-    /// The times to go by. While some node has not started with the new ones (`followed`), those before count
-    /// as well.
+    /// The effective timing. Unless every node can use the new timing (`followed`), the earlier ones still
+    /// apply.
     #[must_use]
     pub fn present(&mut self, followed: bool, now: Timestamp) -> Present {
         if !followed {
@@ -93,7 +91,7 @@ impl Times {
         let mut present = Present::settled(self.configured.clone());
         for (before, since) in &self.before {
             present.waited = present.waited.beside(before);
-            // Elections are quick again while the long leases still last.
+            // Elections use the short timeouts again before the long leases have expired.
             if before.lease <= self.configured.lease || now.since(*since) < before.lease / 2 {
                 present.timing = present.timing.beside(before);
             }
@@ -105,34 +103,34 @@ impl Times {
     }
 }
 
-/// After so long everybody who still holds a lease goes by the new times: who is a lease behind is not
+/// The time after which every lease holder uses the new timing: a server that is one lease behind is not
 /// renewed (R8), and has stopped one takeover wait later.
 fn heard_by_all(before: &Timing) -> Duration {
     before.takeover_wait() * 2
 }
 
-/// Whether a Raft that was started with the times of `before` can go by those of `now`: a witness's takes a silent
-/// leader to be one for nearly all of the silence.
+/// Whether a Raft instance started with `before` can run with `now`. On a witness, the leader timeout is
+/// nearly the whole silence.
 fn goes_by(before: &Timing, now: &Timing, witness: bool) -> bool {
     let started_with = if witness { before.silence() } else { before.led() };
     started_with < now.silence() || before.silence() <= now.silence()
 }
 
-/// The times that were configured before the present ones, while some server runs a node that started with
-/// them and cannot go by the new ones: see the module. `apply` uses this: another answer needs a new level.
+/// The previously configured timing, while some node that started with it cannot use the new one. `apply`
+/// uses this, so a different result needs a new feature level.
 #[must_use]
 pub fn not_followed(registry: &State) -> Option<Timing> {
     let witness = registry.servers.values().any(|server| !server.config.value.role.runs_groups());
     let now = registry.timing()?;
-    // Members of before that level have Raft's own timers, which know all times from the start only.
+    // Below that level, members use Raft's own timers, which are all fixed at start.
     let follows = |before: &Timing| registry.level() >= Level::KNOB && goes_by(before, &now, witness);
     let (before, since) = configured_before(registry).filter(|(before, _)| !follows(before))?;
     let nodes = registry.servers.keys().filter_map(|server| registry.presence(server));
     nodes.filter(|presence| presence.up).any(|presence| presence.started <= since).then(|| before.clone())
 }
 
-/// The times before the last change, whoever made it: all that a registry below level 11 knows of earlier leases.
-/// `apply` uses this when the level rises to 11.
+/// The timing before the last change, manual or automatic: all that a registry below level 11 knows of
+/// earlier leases. `apply` uses this when the level rises to 11.
 #[must_use]
 pub fn before(registry: &State) -> Option<Timing> {
     let now = registry.timing()?;
@@ -149,7 +147,7 @@ pub fn before(registry: &State) -> Option<Timing> {
     }
 }
 
-/// What was configured before the present times, and until which revision.
+/// The previously configured timing, and the revision that replaced it.
 fn configured_before(registry: &State) -> Option<(&Timing, Revision)> {
     let present = &registry.settings.as_ref()?.value.timing;
     let mut since = Revision(0);
@@ -232,7 +230,7 @@ mod tests {
         times.set(&detect(10), at(0));
         let changing = times.present(false, at(1)).timing;
         assert_eq!((changing.lease, changing.beat), (detect(10).lease, detect(1).beat));
-        times.set(&detect(10), at(2)); // said again, it is no change
+        times.set(&detect(10), at(2)); // the same value again changes nothing
         assert_eq!(times.present(true, at(60_000)), Present::settled(detect(10)));
     }
 }

@@ -1,7 +1,7 @@
-//! The membership decision of one server about itself: may this side go on?
+//! Decides whether this server may keep running resources, or must self-fence.
 //!
-//! With Raft in the house, a quorum of the voters is the side that lives. What this plan adds is
-//! the time until which a side without one may still run (its lease), and that it then stops.
+//! The partition with a Raft quorum survives. A server without quorum may run until its lease expires, and
+//! must then stop.
 
 use std::{collections::BTreeSet, fmt};
 
@@ -10,59 +10,50 @@ use serde::{Deserialize, Serialize};
 use super::view::{PathState, View};
 use crate::{ids::ServerName, time::Timestamp, timing::Timing};
 
-/// What the verdict is made from.
 #[derive(Clone, Debug)]
 pub struct Input<'a> {
-    /// This server.
     pub me: &'a ServerName,
-    /// Who has a vote.
     pub voters: &'a BTreeSet<ServerName>,
-    /// What this server hears.
     pub view: &'a View,
-    /// When its lease ends, if it has one.
+    /// The lease's expiry, if there is a lease.
     pub lease_end: Option<Timestamp>,
-    /// It was renewed just now: see [`renewed_lately`].
+    /// The lease was just renewed: see [`renewed_lately`].
     pub renewed: bool,
     /// Now, on the same clock.
     pub now: Timestamp,
-    /// What the tie-break of two waits for, while it is asked.
+    /// What the two-node tie-break is waiting for, while it is in progress.
     pub tie_break: Option<&'a str>,
 }
 
-/// May this side go on?
+/// Whether this server may keep running resources.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Verdict {
     /// This side has a quorum and this server a lease.
     Stay,
-    /// Not now, but what runs may run until then: a quorum may come back.
+    /// No quorum now, but resources may run until the lease expires: the quorum may return.
     Wait {
-        /// The end of the lease.
+        /// The lease's expiry.
         until: Timestamp,
-        /// Why.
         because: Doubt,
     },
-    /// Nothing may run here.
-    StandDown {
-        /// Why.
-        because: Doubt,
-    },
+    /// Self-fence: nothing may run here.
+    StandDown { because: Doubt },
 }
 
-/// Why a server may not simply stay.
+/// Why the verdict is not `Stay`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Doubt {
-    /// Too few voters are heard on this side.
+    /// Too few voters are reachable.
     NoQuorum {
-        /// Heard, this server included.
+        /// Reachable voters, including this server.
         heard: usize,
-        /// Needed.
         needed: usize,
     },
-    /// Voters are heard, but no leader renews the lease.
+    /// Enough voters are reachable, but no leader renews the lease.
     NoLease,
-    /// One of two, which waits for the tie-break.
+    /// A server of a two-node cluster is waiting for the tie-break.
     TieBreak(String),
 }
 
@@ -70,31 +61,30 @@ impl fmt::Display for Doubt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NoQuorum { heard, needed } => {
-                write!(f, "only {heard} of the {needed} voters needed are heard on this side")
+                write!(f, "no quorum: only {heard} of the {needed} required voters are reachable")
             }
             Self::NoLease => f.write_str("no leader renews this server's lease"),
-            Self::TieBreak(what) => write!(f, "waits for the tie-break: {what}"),
+            Self::TieBreak(what) => write!(f, "waiting for the tie-break: {what}"),
         }
     }
 }
 
-/// Whether a lease that ends then was renewed just now, so that a quorum answers whether its beats are
-/// heard or not. What ended with the beats is older by the time that their paths count as lost.
+/// Whether the lease was just renewed, which proves a quorum even if no heartbeats arrive. If renewals
+/// stopped together with the heartbeats, this is false by the time the paths count as lost.
 #[must_use]
 pub fn renewed_lately(lease_end: Option<Timestamp>, now: Timestamp, timing: &Timing) -> bool {
     lease_end.is_some_and(|end| end + timing.path_late >= now + timing.lease)
 }
 
-/// Whether this server hears too few voters, while the lease is renewed: calls pass, and heartbeats do
-/// not come in.
+/// Whether the lease is renewed although too few voters are heard: RPCs pass, but inbound heartbeats do not.
 #[must_use]
 pub fn is_deaf(input: &Input<'_>) -> bool {
     input.renewed && input.voters.len() > 1 && heard(input) < needed(input)
 }
 
-/// Whether this server, where it leads, had better keep still: beats of too few voters come in time, and no
-/// lease is renewed. It may be the one that only speaks and does not hear; and as long as it speaks, nobody
-/// else is elected, until all their leases end.
+/// Whether this server, if it is the leader, should stop sending: too few voters' heartbeats are on time, and
+/// no lease is renewed. It may be able to send but not to receive, and its heartbeats would then prevent an
+/// election until every lease has expired.
 #[must_use]
 pub fn keeps_still(input: &Input<'_>) -> bool {
     let in_time = |voter: &&ServerName| {
@@ -114,8 +104,7 @@ fn needed(input: &Input<'_>) -> usize {
     input.voters.len() / 2 + 1
 }
 
-/// Decides. A lease that has ended always means standing down: evidence of others' votes cannot
-/// bring it back, only a grant can (R21).
+/// An expired lease always means self-fencing. Reachable voters cannot restore it; only a grant can (R21).
 #[must_use]
 pub fn decide(input: &Input<'_>) -> Verdict {
     let (heard, needed) = (heard(input), needed(input));
@@ -139,7 +128,7 @@ mod tests {
     use super::*;
     use crate::membership::view::{GossipState, PathView, PeerView};
 
-    /// `{A B} | {C}`: who hears whom. Answers the servers that may stay, as `{A B}`.
+    /// Takes a partition such as `{A B} | {C}`, and returns the servers that may stay, as `{A B}`.
     fn stays(picture: &str) -> String {
         let parts: Vec<Vec<&str>> =
             picture.split('|').map(|p| p.trim_matches([' ', '{', '}']).split(' ').collect()).collect();

@@ -1,5 +1,4 @@
-//! What one server believes of the others at this moment, with its evidence. Never the truth:
-//! truth is in the registry.
+//! One server's local view of its peers and heartbeat paths. It is not authoritative; the registry is.
 
 use std::{collections::BTreeMap, fmt, time::Duration};
 
@@ -12,36 +11,32 @@ use crate::{
     time::{Timestamp, millis},
 };
 
-/// What this server believes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct View {
     /// Every other configured server.
     pub peers: BTreeMap<ServerName, PeerView>,
 }
 
-/// What this server believes of one other.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeerView {
-    /// What gossip says.
     pub gossip: GossipState,
-    /// Every path to it.
     pub paths: BTreeMap<NetworkName, PathView>,
 }
 
 impl PeerView {
-    /// Whether no path has been heard on lately.
+    /// Whether every path is silent.
     #[must_use]
     pub fn is_silent(&self) -> bool {
         !self.paths.values().any(PathView::is_heard)
     }
 
-    /// Whether beats are late on some path, or do not come.
+    /// Whether heartbeats are late or missing on any path.
     #[must_use]
     pub fn has_bad_path(&self) -> bool {
         self.paths.values().any(|path| matches!(path.state, PathState::Caution | PathState::Error))
     }
 
-    /// The nearest network on which it is heard, where even that one is too long a way for its vote.
+    /// The working network with the lowest RTT, if even that RTT is too long for a vote.
     #[must_use]
     pub fn far(&self) -> Option<(&NetworkName, TooFar)> {
         let networks = self.paths.iter().filter(|(name, _)| !HeartbeatPath::is_evidence_only(name));
@@ -50,8 +45,8 @@ impl PeerView {
         ways?.into_iter().min_by_key(|(_, far)| far.round_trip)
     }
 
-    /// The paths on which it is heard although every network to it is silent: it lives, and can
-    /// neither vote nor hold a lease from here (R21). Empty when a network works.
+    /// The paths on which the peer is heard while every network to it is silent: it is alive, but can neither
+    /// vote nor get a lease from here (R21). Empty if a network works.
     #[must_use]
     pub fn heard_only_on(&self) -> Vec<&NetworkName> {
         let heard = || self.paths.iter().filter(|(_, path)| path.is_heard()).map(|(name, _)| name);
@@ -66,32 +61,30 @@ impl PeerView {
 /// One heartbeat path to one server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PathView {
-    /// Its state.
     pub state: PathState,
-    /// Round trip of the last answered beat.
+    /// The round-trip time of the last acknowledged heartbeat.
     #[serde(with = "millis")]
     pub latency: Duration,
-    /// Lost among the last hundred beats.
+    /// Of the last hundred heartbeats.
     pub loss_percent: u8,
-    /// Since when it is in this state, on this server's boot clock.
+    /// When this state began, on this server's boot clock.
     #[serde(default)]
     pub since: Timestamp,
-    /// How irregularly beats come: the mean deviation of the gaps between them.
+    /// The mean deviation of the gaps between heartbeats.
     #[serde(default)]
     pub jitter: Duration,
-    /// They come so late, so often, that `detect` is too tight for it.
+    /// Set if heartbeats are so often late that `detect` is too low.
     #[serde(default)]
     pub tight: Option<TooTight>,
-    /// Its beats come, and it hears none of this server's.
+    /// The peer's heartbeats arrive, but it receives none from this server.
     #[serde(default)]
     pub one_way: bool,
-    /// Answers take so long on it that `detect` is too short for a vote.
+    /// Set if the RTT is too long for the vote timeout.
     #[serde(default)]
     pub far: Option<TooFar>,
 }
 
 impl Default for PathView {
-    /// On which nothing was heard yet.
     fn default() -> Self {
         Self {
             state: PathState::Unknown,
@@ -107,38 +100,39 @@ impl Default for PathView {
 }
 
 impl PathView {
-    /// Whether beats arrive on it, if late.
+    /// Whether heartbeats arrive, even if late.
     #[must_use]
     pub fn is_heard(&self) -> bool {
         matches!(self.state, PathState::Normal | PathState::Caution)
     }
 }
 
-/// What operators read of a path that works in one direction only: the peer is heard and does not hear.
+/// The warning for a one-way path: the peer's heartbeats arrive, but ours do not reach it.
 #[must_use]
 pub fn one_way_sentence(server: &ServerName, path: &NetworkName, port: u16) -> String {
     if HeartbeatPath::is_evidence_only(path) {
-        return format!("TSK-1791: {server} hears nothing from here on {path}, and is heard on it");
+        return format!(
+            "TSK-1791: {server} receives no heartbeats from here on {path}, although its own arrive"
+        );
     }
     format!(
-        "TSK-1791: {server} hears nothing from here on {path}, and is heard on it: UDP port {port} does not come \
-         in at {server}, or does not go out here; a firewall?"
+        "TSK-1791: {server} receives no heartbeats from here on {path}, although its own arrive: UDP port {port} is blocked inbound on {server} or outbound here; check the firewalls"
     )
 }
 
-/// The state of a heartbeat path, in the words that operators read.
+/// The state of a heartbeat path, as shown to operators.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum PathState {
-    /// Beats arrive.
+    /// Heartbeats arrive.
     Normal,
-    /// A beat is late.
+    /// A heartbeat is late.
     Caution,
-    /// No beats arrive.
+    /// No heartbeats arrive.
     Error,
     /// Not configured between these two servers.
     Unused,
-    /// Nothing was heard yet.
+    /// No heartbeat has arrived yet.
     Unknown,
 }
 
@@ -154,19 +148,19 @@ impl fmt::Display for PathState {
     }
 }
 
-/// The words of SWIM for a member.
+/// A member's state in SWIM gossip.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum GossipState {
-    /// Not heard of yet.
+    /// Not seen yet.
     Joining,
-    /// Somebody hears it.
+    /// Some member can reach it.
     Alive,
-    /// Somebody misses it.
+    /// Some member has failed to reach it.
     Suspect,
-    /// Nobody hears it.
+    /// No member can reach it.
     Dead,
-    /// It said good-bye.
+    /// It left gracefully.
     Left,
 }
 

@@ -1,36 +1,33 @@
-//! Who votes: all servers up to two, then an odd number, five at most (R20), spread over failure
-//! domains.
+//! Chooses the Raft voters: all servers if there are one or two, otherwise three or five (R20), spread over
+//! failure domains.
 //!
-//! In this order: as few dead voters as possible, so that a dead one gives its vote to a live
-//! learner where there is one; then no domain whose loss costs the quorum; then as few moves of
-//! votes as possible, so that a server that returns does not get its vote back for nothing; then
-//! the lowest numbers.
+//! The goals, in order: the fewest dead voters, so that a live learner replaces a dead voter; no domain whose
+//! loss costs the quorum; the fewest changes, so that a returning server does not get its vote back
+//! needlessly; the lowest server numbers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{ids::RaftId, registry::state::ServerEntry, time::Timestamp};
 
-/// Voters at most.
 const MOST: usize = 5;
 
-/// A member of Raft, as a voter to be.
+/// A Raft member that could be a voter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Candidate {
     /// Its number in the configuration.
     pub number: u32,
-    /// Its place in Raft.
     pub raft_id: RaftId,
-    /// What it may be lost together with; by itself when there is none.
+    /// Its failure domain; without one, it is a domain of its own.
     pub domain: Option<String>,
-    /// It is up, or has not been down for long enough to lose its vote. One that is leaving is up
-    /// until it has stopped.
+    /// It is up, or has not been down long enough to lose its vote. A leaving server is up until it has
+    /// stopped.
     pub up: bool,
-    /// Its role allows a vote, and it votes now or lacks nothing that would hold commits up.
+    /// Its role allows a vote, and it is a voter already or has caught up enough not to delay commits.
     pub may_vote: bool,
 }
 
 impl Candidate {
-    /// A server that has joined, taken as up and as caught up with the others.
+    /// A server that has joined, assumed to be up and caught up.
     #[must_use]
     pub fn of(server: &ServerEntry) -> Option<Self> {
         let config = &server.config.value;
@@ -44,9 +41,8 @@ impl Candidate {
     }
 }
 
-/// Chooses the voters. Those that vote now stay where they can, so that no vote moves without
-/// need. Nobody who is down gets a vote; who is down and has one keeps it until a live server can
-/// take it.
+/// Chooses the voters, keeping the current ones where possible. A server that is down never gains a vote, and
+/// keeps one only until a live server can take it.
 #[must_use]
 pub fn choose(candidates: &[Candidate], voting: &BTreeSet<RaftId>) -> BTreeSet<RaftId> {
     let mut able: Vec<&Candidate> = candidates.iter().filter(|one| one.may_vote).collect();
@@ -63,8 +59,8 @@ pub fn choose(candidates: &[Candidate], voting: &BTreeSet<RaftId>) -> BTreeSet<R
     chosen.into_iter().chain(down.into_iter().take(rest)).map(|one| one.raft_id).collect()
 }
 
-/// Of live candidates, best first, as many as there are up to `size`, and no more from one domain
-/// than must be: what is outside of it should still be a quorum of `size`.
+/// Takes up to `size` live candidates, best first, with as few per domain as possible: the voters outside any
+/// one domain should still be a quorum of `size`.
 fn spread<'a>(live: &[&'a Candidate], size: usize) -> Vec<&'a Candidate> {
     let count = live.len().min(size);
     let mut there: BTreeMap<Domain<'_>, usize> = BTreeMap::new();
@@ -96,16 +92,16 @@ fn domain(one: &Candidate) -> Domain<'_> {
     }
 }
 
-/// So many times `detect`, and a voter that is down has been so for long.
+/// A voter can lose its vote after being down for this many times `detect`.
 pub const LONG_DOWN: u32 = 10;
 
-/// Since when servers are down, as their leader has seen it. A new leader counts anew: a vote that
-/// moves later harms less than one that moves for a short restart.
+/// Since when each server has been down, as the leader has observed it. A new leader starts from zero: moving
+/// a vote late does less harm than moving it for a short restart.
 #[derive(Clone, Debug, Default)]
 pub struct Absences(BTreeMap<RaftId, Timestamp>);
 
 impl Absences {
-    /// Notes who is down now.
+    /// Records which servers are down now.
     pub fn note(&mut self, down: &BTreeSet<RaftId>, now: Timestamp) {
         self.0.retain(|id, _| down.contains(id));
         for id in down {
@@ -113,7 +109,7 @@ impl Absences {
         }
     }
 
-    /// Whether it has been down for as long as `patience`.
+    /// Whether it has been down for at least `patience`.
     #[must_use]
     pub fn long(&self, id: RaftId, now: Timestamp, patience: std::time::Duration) -> bool {
         self.0.get(&id).is_some_and(|since| now >= *since + patience)

@@ -1,60 +1,61 @@
-//! How a leader's signs of life go to one member: in datagrams while those are answered, by calls otherwise.
+//! Chooses the transport of Raft heartbeats for each follower: UDP while they are acknowledged, gRPC
+//! otherwise.
 //!
-//! A datagram costs a fraction of a call. But entries go by calls, and a leader whose calls do not get through
-//! must not be kept by its datagrams: one sign now and then is a call, and while that fails all are.
+//! A datagram is much cheaper than an RPC. But entries travel by RPC, and datagrams must not keep a leader in
+//! office whose RPCs fail. So an occasional heartbeat is an RPC, and while that fails, all are.
 
 use std::time::Duration;
 
 use crate::time::Timestamp;
 
-/// One lost datagram is normal; so many in a row are not.
+/// Consecutive lost datagrams before falling back to RPC.
 const MISSES: u32 = 3;
-/// Where datagrams are not answered, they are tried again after so many times the patience.
+/// After a fallback, datagrams are retried after this many times `patience`.
 const AGAIN: u32 = 20;
 
-/// For how long after a call signs may be datagrams. Calls that fail do no harm until entries wait for them.
+/// How long after a successful RPC heartbeats may use datagrams. Failing RPCs do no harm until entries are
+/// waiting.
 #[must_use]
 pub fn between_calls(lease: Duration, entries_wait: bool) -> Duration {
     if entries_wait { lease } else { lease * 10 }
 }
 
-/// What became of a sign of life.
+/// The outcome of one heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WayEvent {
-    /// A datagram was answered.
+    /// A datagram was acknowledged.
     Answered,
-    /// One was not in time: lost, blocked, or the member is of an older version.
+    /// A datagram timed out: it was lost or blocked, or the follower runs an older version.
     Unanswered,
-    /// A call was answered.
+    /// An RPC succeeded.
     Called,
-    /// A call was not.
+    /// An RPC failed.
     NotCalled,
 }
 
-/// The way to one member.
+/// The heartbeat transport for one follower.
 ///
 /// ```text
-/// Calls <----- a call was answered -----> Datagrams, for the patience
-///   ^------ no answer to three, for long ---/
+/// RPC <------- an RPC succeeded -------> Datagrams, for `patience`
+///  ^------ three lost in a row, for long ---/
 /// ```
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Way {
-    /// When a call was answered last, unless one has failed since.
+    /// When an RPC last succeeded, unless one has failed since.
     called: Option<Timestamp>,
-    /// Datagrams without an answer, in a row.
+    /// Consecutive unacknowledged datagrams.
     misses: u32,
-    /// No datagrams before that.
+    /// No datagrams before this time.
     not_before: Timestamp,
 }
 
 impl Way {
-    /// Whether the next sign of life may be a datagram.
+    /// Whether the next heartbeat may be a datagram.
     #[must_use]
     pub fn takes_datagrams(&self, patience: Duration, now: Timestamp) -> bool {
         now >= self.not_before && self.called.is_some_and(|at| now.since(at) < patience)
     }
 
-    /// Takes what became of one.
     pub fn on(&mut self, event: WayEvent, patience: Duration, now: Timestamp) {
         match event {
             WayEvent::Answered => self.misses = 0,

@@ -1,4 +1,4 @@
-//! The order of devices, and what the registry asks for.
+//! Tests of the order of fencing devices, and of fencing as a tie-break.
 
 #![allow(clippy::unwrap_used)]
 
@@ -41,8 +41,7 @@ fn levels(levels: &[&[&str]]) -> Vec<Vec<FenceName>> {
     levels.iter().map(|level| level.iter().map(|name| (*name).into()).collect()).collect()
 }
 
-/// Plays an attempt in which these devices confirm (`+`) or fail (`-`) in turn, and tells what it
-/// tried and how it ended.
+/// Runs an attempt whose devices confirm (`+`) or fail (`-`) in turn, and returns the tries and the outcome.
 fn play(attempt: &mut Attempt, answers: &str) -> String {
     let mut told = String::new();
     for answer in answers.chars() {

@@ -1,8 +1,9 @@
-//! How long a new leader has to wait for the leases of those before it (R2a).
+//! How long a new leader must wait for the leases that earlier leaders granted (R2a).
 //!
-//! A lease ends one lease after the sending of a round that a quorum answered (R1). Whoever has elected a new
-//! leader answers none of an older one any more, and one of them was in that quorum. So each voter remembers when a
-//! leader's call reached it, and the youngest of these times, from a quorum of them, says when the last lease ends.
+//! A lease expires one lease duration after the leader sent a round that a quorum acknowledged (R1). A voter
+//! that has elected a new leader acknowledges no older one, and the two quorums intersect. Each voter
+//! therefore records when a leader last contacted it, and the latest such time in a quorum bounds the last
+//! lease.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,28 +16,27 @@ use crate::{
     time::Timestamp,
 };
 
-/// Terms that are remembered one by one.
+/// The number of terms that are tracked individually.
 const TERMS: usize = 4;
 
-/// When calls of leaders have reached this server, before it answered them.
+/// When each term's leader last contacted this server. Recorded before the reply is sent.
 #[derive(Clone, Debug)]
 pub struct Answers {
-    /// Of terms that are remembered no more; at first, when this server has started: it cannot know of what it
-    /// answered before.
+    /// The latest contact in terms that are no longer tracked. Initially the node's start, because it cannot
+    /// know what it acknowledged before.
     older: Timestamp,
     terms: BTreeMap<Term, Timestamp>,
-    /// The highest term that Raft here may have taken up, or is about to.
+    /// The highest term that the local Raft may have adopted, or is about to.
     newest: Term,
 }
 
 impl Answers {
-    /// Nothing has been answered since this server's start.
     #[must_use]
     pub fn new(now: Timestamp) -> Self {
         Self { older: now, terms: BTreeMap::new(), newest: Term(0) }
     }
 
-    /// A leader of this term has called, or this server has led in it.
+    /// Records a call from this term's leader, or that this server led in it.
     pub fn note(&mut self, term: Term, now: Timestamp) {
         self.hears_of(term);
         let last = self.terms.entry(term).or_insert(now);
@@ -47,13 +47,14 @@ impl Answers {
         }
     }
 
-    /// Before a vote of this term is asked for, here or from here, and before its leader is told anything.
+    /// Must be called before a vote request of this term is sent or handled, and before any reply to its
+    /// leader.
     pub fn hears_of(&mut self, term: Term) {
         self.newest = self.newest.max(term);
     }
 
-    /// Whether a roll call of this term's leader is answered, which is noted then. What Raft says of itself may be a step
-    /// behind what it has done, so everything that could take it to a newer term passes here first.
+    /// Whether to acknowledge a quorum check from this term's leader; records it if so. Raft's reported state
+    /// can lag behind its actions, so everything that could advance its term passes through here first.
     pub fn follows(&mut self, term: Term, now: Timestamp) -> bool {
         let follows = term >= self.newest;
         if follows && !planted::is(Planted::AckNotRecorded) {
@@ -62,12 +63,12 @@ impl Answers {
         follows
     }
 
-    /// Leadership is handed to this server: the one before may grant leases to the last.
+    /// Records a leadership transfer to this server: the old leader may grant leases until the last moment.
     pub fn handed_over(&mut self, now: Timestamp) {
         self.older = now;
     }
 
-    /// How long ago a leader of an earlier term than this may have been answered last.
+    /// The time since this server may last have acknowledged a leader of a term before `term`.
     #[must_use]
     pub fn since(&self, term: Term, now: Timestamp) -> Duration {
         let last = self.terms.range(..term).map(|(_, at)| *at).max();
@@ -75,11 +76,11 @@ impl Answers {
     }
 }
 
-/// Two clocks that are slewed against each other differ by up to two thirteenths of what the faster one counts.
+/// Two clocks that are slewed in opposite directions differ by up to 2/13 of the faster one's interval.
 const SLOWEST: (u32, u32) = (11, 13);
 
-/// When the last round of a leader before this one can have been sent, by the voters that have said how long ago
-/// they answered; `None` while they are no quorum. `now` is when the last of them was heard.
+/// The latest time at which an earlier leader can have sent an acknowledged round, from the ages that voters
+/// have reported; `None` until a quorum has reported. `now` is when the last report arrived.
 #[must_use]
 pub fn youngest(
     configs: &[BTreeSet<RaftId>],

@@ -14,7 +14,6 @@ use crate::{
     time::Timestamp,
 };
 
-/// See the module.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Bounds {
     /// The lease of the present settings; `None` below the level at which the registry keeps bounds.
@@ -23,7 +22,7 @@ pub(super) struct Bounds {
     timers: BTreeMap<ServerName, Timer>,
 }
 
-/// Waits one earlier bound out.
+/// Times the expiry of one earlier bound.
 #[derive(Clone, Copy, Debug)]
 struct Timer {
     revision: Revision,
@@ -49,7 +48,7 @@ impl Bounds {
         self.timers = timers.collect();
     }
 
-    /// The leader before this one may have granted long leases until now.
+    /// The previous leader may have granted long leases until now.
     pub(super) fn elected(&mut self, now: Timestamp) {
         self.timers.values_mut().for_each(|timer| timer.started = now);
     }

@@ -1,4 +1,5 @@
-//! The grantor's side of the lease: the table on the Raft leader.
+//! The leader's side of the lease protocol: grants leases, and declares servers dead or has them fenced when
+//! theirs expire.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -15,103 +16,82 @@ use crate::{
     timing::Timing,
 };
 
-/// What happens to a grantor.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum GrantorEvent {
     /// This server leads, and an entry of its own term has been applied (R3).
     Elected(Term),
-    /// It leads no more.
+    /// This server is no longer the leader.
     Deposed,
-    /// A quorum answered the round that was sent then (R1).
+    /// A quorum acknowledged a round (R1).
     Confirmed {
         /// When the round was sent.
         sent: Timestamp,
     },
     /// The incarnations that the registry has as up (R5).
     Members(BTreeMap<ServerName, Incarnation>),
-    /// What the registry says of fencing.
+    /// The fencing state from the registry.
     Fences(Fences),
-    /// The servers that were heard before and are heard on no path now.
+    /// The servers that were reachable, and are now silent on every path.
     Silent(BTreeSet<ServerName>),
-    /// The log is committed up to here.
+    /// The commit index.
     Committed(u64),
-    /// A server asks.
+    /// A server requests a lease renewal.
     Asked {
-        /// Who.
         server: ServerName,
-        /// What.
         request: Request,
         /// The leader's last log entry at this moment (R4).
         last_log: u64,
     },
-    /// A server says, over a path that carries no lease, that nothing runs any more of what its
-    /// incarnations before this one had started, and that its guard holds no lease (R21).
+    /// A server reports, over a path that carries no lease, that everything its earlier incarnations started
+    /// has stopped, and that its guard holds no lease (R21).
     Stopped {
-        /// Who.
         server: ServerName,
-        /// Its present incarnation.
+        /// Its current incarnation.
         before: Incarnation,
     },
-    /// A node asks for the place of a server that the registry has up on another boot (R5). It repeats that until
-    /// it is admitted.
-    Booted {
-        /// Which server.
-        server: ServerName,
-        /// The node that asks.
-        new: NewBoot,
-    },
-    /// R2a: no round of a leader before this one was sent after that, as a quorum of the voters says.
+    /// A node asks to replace a server that the registry has up on another boot (R5). It repeats the request
+    /// until it is admitted.
+    Booted { server: ServerName, new: NewBoot },
+    /// R2a: according to a quorum of voters, no earlier leader sent an acknowledged round after this time.
     Youngest(Timestamp),
-    /// Time to look for servers whose lease has ended.
+    /// Time to check for expired leases.
     Tick,
-    /// A judgement was refused by the registry: it has no effect.
+    /// The registry rejected a `Judge` or `Fence` proposal: it has no effect.
     JudgementRefused(ServerName),
-    /// It is not known what became of a judgement: it is repeated.
+    /// The outcome of such a proposal is unknown: it is repeated.
     JudgementUnclear(ServerName),
 }
 
-/// What a grantor does.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum GrantorAction {
     /// Send this grant.
-    Grant {
-        /// To whom.
-        to: ServerName,
-        /// What.
-        grant: Grant,
-    },
-    /// Propose that this incarnation is gone. From here on it is granted nothing (R4).
+    Grant { to: ServerName, grant: Grant },
+    /// Propose that this incarnation is dead. It gets no more grants (R4).
     Judge {
-        /// Which server.
         server: ServerName,
-        /// Which incarnation.
         incarnation: Incarnation,
-        /// How long it has sent no request that could be granted.
+        /// The time since its last granted request.
         silent: Duration,
     },
-    /// Ask for this incarnation to be fenced. From here on it is granted nothing (R4), and nobody
-    /// takes over from it before that is confirmed (R36).
+    /// Request fencing of this incarnation. It gets no more grants (R4), and no takeover happens until the
+    /// fencing is confirmed (R36).
     Fence {
-        /// Which server.
         server: ServerName,
-        /// Which incarnation.
         incarnation: Incarnation,
-        /// How long it has sent no request that could be granted.
+        /// The time since its last granted request.
         silent: Duration,
     },
-    /// Propose that the server has started on a new boot: the lease of the old incarnation has run out, and it is
-    /// granted nothing from here on (R4, R5). Repeated until the registry has another incarnation.
+    /// Propose that the server has started on a new boot. The old incarnation's lease has expired, and it
+    /// gets no more grants (R4, R5). Repeated until the registry has another incarnation.
     Admit {
-        /// Which server.
         server: ServerName,
         /// The incarnation that has ended.
         old: Incarnation,
         /// Its successor.
         new: NewBoot,
     },
-    /// Raise an alert: the server still asks for its lease, so this boot is another machine's.
+    /// Raise an alert: the server still renews its lease, so this boot is another machine's.
     ReportClone {
-        /// Which server.
         server: ServerName,
         /// The clone's boot id.
         boot: BootId,
@@ -120,7 +100,7 @@ pub enum GrantorAction {
     ExpireBounds(BTreeMap<ServerName, Revision>),
 }
 
-/// The leases that a leader has given out.
+/// The leader's lease table.
 ///
 /// ```text
 /// Idle --Elected--> Leading{table: every server holds a full lease, heard or not (R2)} --Deposed--> Idle
@@ -148,30 +128,30 @@ struct Leading {
 #[derive(Clone, Debug)]
 struct Slot {
     incarnation: Incarnation,
-    /// Its lease may last until then.
+    /// The latest time at which its lease can expire.
     until: Timestamp,
     /// When it entered the table.
     entered: Timestamp,
-    /// Its last request that was granted.
+    /// When its last granted request arrived.
     heard: Option<Timestamp>,
-    /// What that lease counts from: the round that a quorum had answered last.
+    /// The start of that lease: the last round that a quorum had acknowledged.
     counted: Option<Timestamp>,
-    /// The most that it has said to have applied.
+    /// The highest applied index that it has reported.
     applied: u64,
-    /// It has been judged: granted nothing more.
+    /// Set once it is declared dead or to be fenced: it gets no more grants.
     judged: Option<Judged>,
-    /// The node of another boot that asked last for this server's place.
+    /// The last node of another boot that asked to replace it.
     successor: Option<Successor>,
-    /// When the admission of a successor was proposed last. Nothing is granted after the first time.
+    /// When a successor's admission was last proposed. Grants stop at the first proposal.
     admitted: Option<Timestamp>,
 }
 
 #[derive(Clone, Debug)]
 struct Successor {
     new: NewBoot,
-    /// When this boot asked first.
+    /// When this boot first asked.
     since: Timestamp,
-    /// The old incarnation was heard long after that.
+    /// The old incarnation was still sending requests long after that.
     is_clone: bool,
 }
 
@@ -186,14 +166,13 @@ impl Slot {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Judged {
-    /// The judgement is on its way.
+    /// The proposal is in flight.
     Proposed,
-    /// It is not known what became of it: propose it again.
+    /// Its outcome is unknown: propose it again.
     Unclear,
 }
 
 impl Grantor {
-    /// A grantor that does not lead yet.
     #[must_use]
     pub fn new(timing: Timing) -> Self {
         Self {
@@ -208,9 +187,9 @@ impl Grantor {
         }
     }
 
-    /// New times, from a new configuration.
+    /// Applies a timing change.
     pub fn set_times(&mut self, times: Present) {
-        // The leader before may have known of longer leases first.
+        // The previous leader may already have granted the longer leases.
         let longer = times.waited.lease.saturating_sub(self.times.waited.lease);
         let slots = self.leading.iter_mut().flat_map(|leading| leading.table.values_mut());
         slots.filter(|slot| slot.heard.is_none()).for_each(|slot| slot.until = slot.until + longer);
@@ -222,7 +201,7 @@ impl Grantor {
         self.bounds.follow(registry, now);
     }
 
-    /// The latest renewal since this was asked last.
+    /// Takes the worst renewal delay since the last call.
     pub fn latest(&mut self) -> Option<Late> {
         self.late.take()
     }
@@ -233,8 +212,7 @@ impl Grantor {
         self.leading.as_ref().map(|leading| leading.term)
     }
 
-    /// Servers whose lease is being renewed now: fit to be given a group. A server that has
-    /// missed `patience` is not.
+    /// The servers that can be given a group: those whose lease was renewed within `patience`.
     #[must_use]
     pub fn fit(&self, now: Timestamp, patience: Duration) -> Vec<ServerName> {
         let Some(leading) = &self.leading else { return Vec::new() };
@@ -249,15 +227,14 @@ impl Grantor {
             .collect()
     }
 
-    /// The last moment of a lease that a server may hold which is granted nothing more; `None` where it
-    /// is, or where this server does not lead.
+    /// The latest lease expiry of a server whose grants are withheld for fencing; `None` if they are not, or
+    /// if this server is not the leader.
     #[must_use]
     pub fn withheld_until(&self, server: &ServerName) -> Option<Timestamp> {
         let slot = self.leading.as_ref()?.table.get(server)?;
         self.fences.withheld.contains(server).then_some(slot.until)
     }
 
-    /// Takes one event.
     pub fn on(&mut self, event: GrantorEvent, now: Timestamp) -> Vec<GrantorAction> {
         match event {
             GrantorEvent::Elected(term) => {
@@ -270,7 +247,7 @@ impl Grantor {
             GrantorEvent::Deposed => self.leading = None,
             GrantorEvent::Confirmed { sent } => {
                 if let Some(leading) = &mut self.leading
-                    // A round of an earlier leadership says nothing about this one.
+                    // A round from an earlier term as leader proves nothing for this one.
                     && sent >= leading.born
                 {
                     leading.confirmed = leading.confirmed.max(Some(sent));
@@ -294,7 +271,7 @@ impl Grantor {
                 return self.judge(now).into_iter().chain(self.expire_bounds(now)).collect();
             }
             GrantorEvent::JudgementRefused(server) => self.set_judged(&server, None),
-            // It may still be committed, so the grants stay withheld.
+            // It may still be committed, so grants stay withheld.
             GrantorEvent::JudgementUnclear(server) => self.set_judged(&server, Some(Judged::Unclear)),
         }
         Vec::new()
@@ -308,7 +285,7 @@ impl Grantor {
         for (server, incarnation) in &self.members {
             let known = leading.table.get(server).is_some_and(|slot| slot.incarnation == *incarnation);
             if !known {
-                // A new life of a server that was in the table: the old one's lease still counts.
+                // A new incarnation of a known server: the old one's lease still counts.
                 let old = leading.table.get(server).map_or(now, |slot| slot.until);
                 let lease = self.bounds.of(server, waited).lease;
                 let until = if planted::is(Planted::EmptyTable) { old } else { old.max(now + lease) };
@@ -329,7 +306,8 @@ impl Grantor {
         }
     }
 
-    /// Who was in the table from the start, and was granted nothing since, has a lease of an older leader.
+    /// A server that has been in the table since the election, without a grant, can only hold an earlier
+    /// leader's lease.
     fn wait_no_longer(&mut self, sent: Timestamp) {
         let waited = LeaseBound::of(&self.times.waited);
         let Some(leading) = &mut self.leading else { return };
@@ -351,13 +329,13 @@ impl Grantor {
         self.note_late(&server, request, now);
         let leading = self.leading.as_mut()?;
         let slot = leading.table.get_mut(&server)?;
-        // R5: only the incarnation that the registry knows. R4: not once it has been judged.
+        // R5: only the incarnation that the registry knows. R4: not after it was declared dead.
         let other = slot.incarnation != request.incarnation && !planted::is(Planted::AnyIncarnation);
         let withheld = slot.judged.is_some() || slot.admitted.is_some();
         if other || withheld && !planted::is(Planted::NotWithheld) {
             return None;
         }
-        // The same while the registry says that it shall be fenced, whoever asked for that.
+        // Nor while the registry has a fencing request for it, from any source.
         if self.fences.withheld.contains(&server) {
             return None;
         }
@@ -366,7 +344,7 @@ impl Grantor {
         if half_hung || behind && !planted::is(Planted::Behind) {
             return None;
         }
-        // R1: what is left of the round that a quorum answered last.
+        // R1: the lease counts from the last round that a quorum acknowledged.
         let age = match leading.confirmed? {
             _ if planted::is(Planted::LeaseFromGrant) => Duration::ZERO,
             confirmed => now.since(confirmed),
@@ -389,8 +367,8 @@ impl Grantor {
         }
     }
 
-    /// R5: a machine that has rebooted sends no requests of its old incarnation. Half a lease allows for those that
-    /// were on their way.
+    /// R5: a machine that has rebooted sends no requests of its old incarnation. Half a lease allows for
+    /// requests in flight.
     fn find_clone(
         &mut self,
         server: &ServerName,
@@ -411,9 +389,9 @@ impl Grantor {
         (!expired.is_empty()).then_some(GrantorAction::ExpireBounds(expired))
     }
 
-    /// How much later than planned a server asks: a lease counts from a round that is up to two beats old, and the
-    /// next request comes a beat after the last. What it has not applied yet keeps it from the lease as well (R4). A request
-    /// that a cut cable has held back says less of that than is known already.
+    /// Measures how late a request is. A lease counts from a round up to two heartbeats old, and the next
+    /// request is due one heartbeat later. Unapplied entries delay the renewal too (R4). The applied index
+    /// never goes back, so a request delayed by a link outage does not count as lag.
     fn note_late(&mut self, server: &ServerName, request: &Request, now: Timestamp) {
         let slot = self.leading.as_mut().and_then(|leading| leading.table.get_mut(server));
         let asks = |slot: &&mut Slot| slot.incarnation == request.incarnation && request.healthy;
@@ -428,15 +406,16 @@ impl Grantor {
         }
     }
 
-    /// When the next server is to be judged, if nothing more is heard.
+    /// The next deadline of any server, if no more requests arrive.
     #[must_use]
     pub fn next_judgement(&self) -> Option<Timestamp> {
         self.judgements().map(|(_, due)| due).min()
     }
 
-    /// R4, R9: who was granted nothing for the whole takeover wait has stopped by itself. One that has
-    /// fencing devices is fenced instead (R36), as soon as its lease has run out and it is silent: a
-    /// node that restarts within its lease is not shot. Nor is one that has rebooted: it is admitted after the same wait.
+    /// Each server's deadline. R4, R9: a server without a grant for the whole takeover wait has self-fenced.
+    /// A server with fencing devices is fenced instead (R36), once its lease has expired and it is silent; a
+    /// node that restarts within its lease is not fenced. Nor is a server that has rebooted: it is admitted
+    /// after the takeover wait.
     fn judgements(&self) -> impl Iterator<Item = (&ServerName, Timestamp)> {
         let (fences, table) = (&self.fences, self.leading.iter().flat_map(|leading| &leading.table));
         // Admissions go into the log first: a server that starts after all others are down starts the cluster, and
@@ -458,7 +437,7 @@ impl Grantor {
             } else if self.silent.contains(server) && fences.taking_part.contains(server) {
                 slot.until
             } else if slot.heard.is_none() {
-                // It may still be booting, with all others, after a power failure.
+                // It may still be booting after a cluster-wide power failure.
                 (slot.until + grace).max(slot.entered + fences.patience)
             } else {
                 slot.until + grace
@@ -467,7 +446,7 @@ impl Grantor {
         })
     }
 
-    /// How long a server may still act after the end of its lease.
+    /// How long a server may still act after its lease expires.
     fn grace(&self, server: &ServerName) -> Duration {
         let bound = self.bounds.of(server, LeaseBound::of(&self.times.waited));
         let mut grace = bound.grace();
@@ -507,7 +486,7 @@ impl Grantor {
         judged
     }
 
-    /// R21: a later life of the server says that nothing runs any more of this one. Judged once.
+    /// R21: a later incarnation reports that everything of this one has stopped. Declares it dead, once.
     fn stopped(&mut self, server: ServerName, before: Incarnation, now: Timestamp) -> Vec<GrantorAction> {
         let leading = self.leading.as_mut();
         let slot = leading.and_then(|leading| leading.table.get_mut(&server));
@@ -520,7 +499,7 @@ impl Grantor {
         vec![GrantorAction::Judge { server, incarnation, silent }]
     }
 
-    /// A fencing that was given up, or of another life, withholds nothing any more.
+    /// Grants resume when a fencing was abandoned, or concerns another incarnation.
     fn set_fences(&mut self, fences: Fences) {
         let before = std::mem::replace(&mut self.fences, fences);
         let freed: Vec<_> = before.withheld.difference(&self.fences.withheld).cloned().collect();
@@ -539,7 +518,7 @@ impl Grantor {
         if self.committed.back().is_none_or(|(_, last)| index > *last) {
             self.committed.push_back((now, index));
         }
-        // The newest entry older than a lease is what everybody must have applied.
+        // Keep the newest entry that is older than a lease: every server must have applied it.
         while self.committed.get(1).is_some_and(|(at, _)| now.since(*at) > self.times.timing.lease) {
             self.committed.pop_front();
         }

@@ -1,4 +1,4 @@
-//! The holder's side of the lease.
+//! The holder's side of the lease protocol: requests renewals and tracks the lease's expiry.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -10,37 +10,34 @@ use crate::{
     timing::Timing,
 };
 
-/// Requests whose answer may still come. Older ones would end in the past anyway.
+/// The most requests that await a reply. A grant for an older one would already have expired.
 const OUTSTANDING: usize = 64;
 
-/// What happens to a holder.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum HolderEvent {
-    /// The registry knows this incarnation: it may ask (R5).
+    /// The registry knows this incarnation, so it may request a lease (R5).
     Registered(Incarnation),
-    /// Time to ask for a renewal.
+    /// Time to request a renewal.
     Beat {
-        /// What the second monitor says.
+        /// The health that the second monitor reports.
         healthy: bool,
-        /// How long datagrams may stay without an answer before it asks by a call as well.
+        /// How long datagrams may go unanswered before the request is also sent by RPC.
         patience: Duration,
     },
-    /// The leader answered.
     Granted(Grant),
-    /// The log was applied up to here.
+    /// The applied index.
     Applied(u64),
-    /// Everything has stopped and the lease is to be given back (R7).
+    /// Everything has stopped: release the lease (R7).
     HandBack,
 }
 
-/// What a holder does.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum HolderAction {
     /// Send this request to the leader.
     Ask(Request),
-    /// Ask the leader by a call too: datagrams, or the answers to them, do not get through.
+    /// Send it by RPC too: datagrams or their replies are being lost.
     Call(Request),
-    /// The lease now ends then: tell the guard.
+    /// Pass the new expiry to the guard.
     Renew(Timestamp),
 }
 
@@ -55,7 +52,7 @@ pub struct Holder {
     incarnation: Option<Incarnation>,
     next_seq: u64,
     sent: BTreeMap<u64, Timestamp>,
-    /// When a leader answered last, or, before that, when it began to ask.
+    /// When a leader last replied; before the first reply, when the first request was sent.
     answered: Option<Timestamp>,
     applied: u64,
     end: Option<Timestamp>,
@@ -65,32 +62,29 @@ pub struct Holder {
 }
 
 impl Holder {
-    /// When the lease ends, if one was ever granted and not given back.
+    /// The lease's expiry, if one was granted and not released.
     #[must_use]
     pub fn end(&self) -> Option<Timestamp> {
         self.end
     }
 
-    /// Whether the lease is held at `now`.
     #[must_use]
     pub fn holds(&self, now: Timestamp) -> bool {
         self.end.is_some_and(|end| now < end)
     }
 
-    /// Whether a request now would only be answered as the one at the beat before was: the leader has had no round
-    /// since (R1).
+    /// Whether a request now would be redundant: the leader has had no new round since the last grant (R1).
     #[must_use]
     pub fn is_fresh(&self, timing: &Timing, now: Timestamp) -> bool {
         let just_now = self.answered.is_some_and(|at| now.since(at) < timing.beat * 3 / 2);
         just_now && self.end.is_some_and(|end| now + timing.lease < end + timing.beat * BEATS_A_ROUND)
     }
 
-    /// Takes one event.
     pub fn on(&mut self, event: HolderEvent, now: Timestamp) -> Vec<HolderAction> {
         match event {
             HolderEvent::Registered(incarnation) => {
                 if self.incarnation != Some(incarnation) {
-                    // A lease of another life is not ours, and neither are its answers.
+                    // Another incarnation's lease and pending requests do not carry over.
                     *self = Self {
                         incarnation: Some(incarnation),
                         applied: self.applied,
@@ -140,15 +134,15 @@ impl Holder {
         if self.returned || self.incarnation != Some(grant.incarnation) {
             return Vec::new();
         }
-        // R1: counted from our own sending. An answer to a request that we do not remember, or
-        // have had an answer to, counts for nothing.
+        // R1: the lease counts from when we sent the request. Replies to unknown or already answered requests
+        // are ignored.
         let Some(sent) = self.sent.remove(&grant.seq) else { return Vec::new() };
         self.answered = Some(now);
         self.waiting.push((grant.barrier, sent + grant.left));
         self.count_in()
     }
 
-    /// R4: a grant counts once everything that the leader had in its log has been applied here.
+    /// R4: a grant takes effect once the leader's whole log at that time has been applied here.
     fn count_in(&mut self) -> Vec<HolderAction> {
         let applied = if planted::is(Planted::NoBarrier) { u64::MAX } else { self.applied };
         let reached =

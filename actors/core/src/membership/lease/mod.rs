@@ -1,15 +1,15 @@
-//! The lease: a server runs groups only while it holds one, and nobody takes over before it has
-//! provably ended (safety rules R1 to R8).
+//! Leases: a server runs groups only while it holds one, and no takeover happens before it has provably
+//! expired (safety rules R1 to R8).
 //!
 //! ```text
 //!  holder (every server)                         grantor (the Raft leader)
 //!    | -- Request{seq} ------ at r (its clock) -->  |  last quorum round sent at c
 //!    | <-- Grant{left = lease - (now - c)} -------- |  remembers until = c + lease
-//!  lease ends at r + left                          judges at until + guard budget + margin
+//!  lease expires at r + left                       declares it dead at until + guard budget + margin
 //! ```
 //!
-//! The holder asks before it is granted anything, and so ends first, whatever the network does to the messages in
-//! between: `r + left` is never after `c + lease`.
+//! The request precedes the grant, so the lease expires on the holder first, however the network delays the
+//! messages: `r + left` is never after `c + lease`.
 
 pub mod answers;
 pub mod bounds;
@@ -23,34 +23,32 @@ use serde::{Deserialize, Serialize};
 
 use crate::{ids::Incarnation, time::millis};
 
-/// Beats from one round to the next. A round costs a call to every voter; one that is a beat older costs the lease only
-/// that beat (R1).
+/// Heartbeats per quorum round. A round costs a call to every voter, while a round that is one heartbeat
+/// older only shortens the lease by that much (R1).
 pub const BEATS_A_ROUND: u32 = 2;
 
-/// A server asks for its lease to be renewed.
+/// A request to renew a lease.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Request {
-    /// Which life of the server asks.
     pub incarnation: Incarnation,
-    /// Counts requests; answers name it.
+    /// A sequence number, which the grant echoes.
     pub seq: u64,
-    /// The last log entry that it has applied and obeyed (R8).
+    /// The last log entry that the server has applied and acted on (R8).
     pub applied: u64,
-    /// What the second monitor of the synchronisation service says (R8).
+    /// The health of the synchronisation service, according to its second monitor (R8).
     pub healthy: bool,
 }
 
-/// The leader renews a lease.
+/// The leader's renewal of a lease.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Grant {
-    /// Whose lease: which life.
     pub incarnation: Incarnation,
     /// The request that this answers.
     pub seq: u64,
     /// How long the lease lasts, counted from the sending of that request.
     #[serde(with = "millis")]
     pub left: std::time::Duration,
-    /// The leader's last log entry: the grant counts once the holder has applied it (R4).
+    /// The leader's last log entry: the grant takes effect once the holder has applied it (R4).
     pub barrier: u64,
 }
 

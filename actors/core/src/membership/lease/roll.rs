@@ -1,13 +1,14 @@
-//! Roll calls: the rounds of a leader whose log stands still (R1, R11).
+//! Lightweight quorum checks ("roll calls"), which replace Raft heartbeat rounds while the log is idle (R1,
+//! R11).
 //!
-//! A round proves that a quorum had followed nobody newer when it was sent. Raft's own rounds carry its news as well, and
-//! wake its threads on every voter. Where there is no news, each voter can say the same by itself
-//! ([`Answers::follows`](super::answers::Answers::follows)), on the thread that heard the question.
+//! A round proves that a quorum followed no newer leader when it was sent. Raft's own rounds also carry
+//! updates, and wake Raft's threads on every voter. Without updates, each voter can give the same assurance
+//! on the thread that received the check ([`Answers::follows`](super::answers::Answers::follows)).
 //!
 //! ```text
-//!            the log stood still for some of them
-//!  Raft's rounds ────────────────────────────────► roll calls, and now and then a round of Raft
-//!        ▲──────── an entry, or a voter that does not answer ────────┘
+//!            the log was idle for several rounds
+//!  Raft rounds ──────────────────────────────────► quorum checks, with an occasional Raft round
+//!        ▲──────── a new entry, or a voter that does not reply ────────┘
 //! ```
 
 use std::collections::BTreeMap;
@@ -19,65 +20,63 @@ use crate::{
     time::Timestamp,
 };
 
-/// Rounds of Raft that are answered before there are roll calls again: they bring news to whoever missed it.
+/// Acknowledged Raft rounds before quorum checks resume, so that lagging followers catch up.
 const AFTER_NEWS: u32 = 5;
-/// Roll calls in a row. Then Raft has to show that it still moves.
+/// The most consecutive quorum checks. Then a Raft round must show that Raft is not hung.
 const IN_A_ROW: u32 = 19;
 
-/// The question: do you still follow me, and have you all that I have?
+/// A quorum check: asks whether the voter still follows this leader and has its whole log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Call {
-    /// In which the caller leads.
+    /// The leader's term.
     pub term: Term,
     /// The last entry of its log, which is applied.
     pub log: u64,
-    /// When it was sent, by the caller's clock. The answer names it.
+    /// When it was sent, by the leader's clock. The ack echoes it.
     pub sent: Timestamp,
 }
 
-/// What happens to a leader's rounds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RollEvent {
-    /// A round is due, and nothing keeps it from being a roll call.
+    /// A round is due, and may be a quorum check.
     Due {
-        /// In which this server leads.
+        /// This leader's term.
         term: Term,
         /// The last entry of its log, which is applied.
         log: u64,
-        /// The other voters, of the one set that there is.
+        /// The other voters. No membership change is under way.
         others: BTreeMap<RaftId, ServerName>,
     },
-    /// A round is due that only Raft can make.
+    /// A round is due that must go through Raft.
     DueForRaft,
-    /// One of Raft's rounds was answered.
+    /// A Raft round was acknowledged.
     ByRaft,
-    /// A voter has answered.
+    /// A voter acknowledged a quorum check.
     Present(RaftId, ServerName, Call),
-    /// All should have answered by now.
+    /// The acks are overdue.
     Late,
 }
 
-/// What a leader does.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RollAction {
-    /// Have Raft make a round.
+    /// Trigger a Raft round.
     Raft,
-    /// Call these, over one network each.
+    /// Send the check to these voters, over one network each.
     Ask(Call, Vec<ServerName>),
-    /// Call these once more, over all networks: they would stand for election.
+    /// Resend it to these over all networks, before they start an election.
     Again(Call, Vec<ServerName>),
-    /// With this server, if it follows nobody newer itself, a quorum has answered.
+    /// A quorum has acknowledged, counting this server if it follows no newer leader itself.
     Quorum(Call),
-    /// Nobody is missing.
+    /// Every voter has acknowledged.
     Complete,
 }
 
-/// The rounds of one leader.
+/// Chooses between Raft rounds and quorum checks, and counts the acks.
 #[derive(Clone, Debug, Default)]
 pub struct Rolls {
-    /// Term and log at the last round.
+    /// The term and last log index at the previous round.
     seen: Option<(Term, u64)>,
-    /// Rounds of Raft that have to be answered first.
+    /// Raft rounds that must be acknowledged before the next quorum check.
     owed: u32,
     in_a_row: u32,
     open: Option<Open>,
@@ -87,12 +86,11 @@ pub struct Rolls {
 struct Open {
     call: Call,
     missing: BTreeMap<RaftId, ServerName>,
-    /// Answers that a quorum lacks.
+    /// Acks still needed for a quorum.
     lacks: usize,
 }
 
 impl Rolls {
-    /// Takes one event.
     pub fn on(&mut self, event: RollEvent, now: Timestamp) -> Vec<RollAction> {
         match event {
             RollEvent::Due { term, log, others } => vec![self.due(Call { term, log, sent: now }, others)],
@@ -128,7 +126,7 @@ impl Rolls {
         RollAction::Ask(call, names)
     }
 
-    /// R23: an answer counts for the store that gave it, and only from the server that has it.
+    /// R23: an ack counts for one Raft id, and only from the server that has that id.
     fn present(&mut self, id: RaftId, server: &ServerName, call: Call) -> Vec<RollAction> {
         let awaited = |open: &&mut Open| open.call == call && open.missing.get(&id) == Some(server);
         let Some(open) = self.open.as_mut().filter(awaited) else { return Vec::new() };
@@ -148,7 +146,7 @@ mod tests {
         format!("server{id}").as_str().into()
     }
 
-    /// A round is due on the first of so many voters.
+    /// A round is due on the first of `voters`.
     fn due(rolls: &mut Rolls, voters: u64, log: u64, now: u64) -> RollAction {
         let others = (2..=voters).map(|id| (RaftId(id), name(id))).collect();
         rolls.on(RollEvent::Due { term: Term(3), log, others }, Timestamp(now)).remove(0)
@@ -158,7 +156,7 @@ mod tests {
         rolls.on(RollEvent::Present(RaftId(id), name(id), call), Timestamp(0))
     }
 
-    /// Answers Raft's rounds until there is a roll call, and says how many they were.
+    /// Acknowledges Raft rounds until a quorum check is sent, and returns their number.
     fn until_called(rolls: &mut Rolls, voters: u64, log: u64, now: u64) -> (u32, Call) {
         for rounds in 0..100 {
             if let Ask(call, _) = due(rolls, voters, log, now) {

@@ -1,5 +1,4 @@
-//! The lease, one rule a test. The last test walks holder, grantor and a takeover together
-//! through random delays and losses.
+//! Tests of the lease protocol, one safety rule each, and a randomised takeover under delay and loss.
 
 #![allow(clippy::unwrap_used)]
 
@@ -82,7 +81,7 @@ fn beat(holder: &mut Holder, at: u64) -> Option<Request> {
     }
 }
 
-/// Whether it asks by a call too.
+/// Whether it also asks by RPC.
 fn calls(holder: &mut Holder, at: u64) -> bool {
     let actions = holder.on(HolderEvent::Beat { healthy: true, patience: PATIENCE }, ms(at));
     matches!(actions[..], [HolderAction::Ask(_), HolderAction::Call(_)])
@@ -339,16 +338,16 @@ fn r21_the_word_of_a_new_life_ends_the_wait_for_the_old_one() {
     confirm(&mut grantor, 0, 1);
     assert!(ask(&mut grantor, request(1, 1), 1).is_some());
     let stopped = |before| GrantorEvent::Stopped { server: KIKI.into(), before: Incarnation(before) };
-    // It says nothing of itself, nor of a life that came after it.
+    // The report covers neither the reporting incarnation nor a later one.
     assert_eq!(grantor.on(stopped(1), ms(2)), []);
     let judged = grantor.on(stopped(2), ms(3));
     let [GrantorAction::Judge { incarnation: Incarnation(1), .. }] = &judged[..] else {
         panic!("{judged:?}")
     };
-    // R4: from here on the old life is granted nothing, and it is judged once.
+    // R4: the old incarnation gets no more grants, and is declared dead once.
     assert!(ask(&mut grantor, request(1, 2), 4).is_none());
     assert_eq!(grantor.on(stopped(2), ms(5)), []);
-    // The new life holds a lease of its own, which is waited for.
+    // The new incarnation holds its own lease, which must expire first.
     grantor.on(GrantorEvent::Members(members(2)), ms(6));
     assert_eq!(grantor.on(stopped(2), ms(7)), []);
     assert_eq!(grantor.on(GrantorEvent::Tick, ms(700)), []);
@@ -370,7 +369,7 @@ fn r5_a_grant_for_another_life_counts_for_nothing() {
     let seq = beat(&mut holder, 100).unwrap().seq;
     holder.on(HolderEvent::Registered(Incarnation(2)), ms(110));
     assert_eq!(holder.on(grant(seq, 800, 0), ms(120)), []);
-    // Nor does one whose number happens to fit.
+    // Nor does one whose sequence number happens to match.
     let seq = beat(&mut holder, 130).unwrap().seq;
     assert_eq!(holder.on(grant(seq, 800, 0), ms(140)), []);
 }
@@ -418,8 +417,8 @@ fn a_server_is_fit_only_while_it_is_being_renewed() {
     assert!(grantor.fit(ms(161), patience).is_empty());
 }
 
-/// Random delays and losses between one holder and a leader that may be cut off and replaced:
-/// when the server is judged by anybody, its own lease has ended, on clocks 8 % apart.
+/// Random delay and loss between one holder and a leader that may be partitioned and replaced. The holder's
+/// lease has expired before any leader declares it dead, with clocks 8 % apart.
 #[test]
 fn r1_r2_r9_the_holder_always_ends_before_anybody_judges_it() {
     for seed in 1..=2000u64 {
@@ -468,7 +467,7 @@ fn takeover_never_overlaps(seed: u64) {
             }
             *at > now
         });
-        // Only the leader that a quorum follows can have a judgement committed.
+        // Only the leader that has a quorum can commit the declaration.
         let judged = leaders[usize::from(now >= cut_at)].on(GrantorEvent::Tick, ms(now));
         if !judged.is_empty() {
             // The guard needs its budget after the lease's end.

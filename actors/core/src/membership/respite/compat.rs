@@ -8,19 +8,18 @@ use crate::{
     registry::{State, state::Target},
 };
 
-/// A group that should run, as far as it matters here.
+/// A group whose desired state is online.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Wanted<'a> {
-    /// Who may run it.
+    /// The servers that may run it.
     pub servers: &'a [ServerName],
-    /// Nobody owns it.
+    /// It has no owner.
     pub free: bool,
-    /// Whom somebody chose for it.
+    /// The destination of a requested move.
     pub chosen: Option<&'a ServerName>,
 }
 
 impl<'a> Wanted<'a> {
-    /// All of them.
     pub fn all(registry: &'a State) -> impl Iterator<Item = Self> {
         let wanted = registry.groups.values().filter(|entry| entry.target.value == Target::Online);
         wanted.filter_map(|entry| {
@@ -35,8 +34,8 @@ impl<'a> Wanted<'a> {
     }
 }
 
-/// Who may be given groups, of the servers whose leases are renewed: those that do not rest, and of the
-/// others those that a free group needs, or that somebody chose.
+/// The servers in `fit` that may be given groups: those that are not damped, and damped ones that an unowned
+/// group needs or that a move names.
 #[must_use]
 pub fn workers<'a>(
     fit: BTreeSet<ServerName>,

@@ -7,7 +7,7 @@ fn at(seconds: u64) -> Timestamp {
     Timestamp(seconds * 1_000_000_000)
 }
 
-/// As `1 up boot`: incarnation, how it is, which boot.
+/// Parses `1 up boot`: incarnation, state, boot id.
 fn presence(text: &str) -> Presence {
     let words: Vec<&str> = text.split(' ').collect();
     Presence {
@@ -29,7 +29,7 @@ fn presence(text: &str) -> Presence {
     }
 }
 
-/// Every second one of these; answers the pauses that begin, in seconds.
+/// Observes one presence per second; returns the penalties that begin, in seconds.
 fn pauses(story: &[&str]) -> Vec<u64> {
     let mut respites = Respites::default();
     let kiki = ServerName::from("kiki");
@@ -84,7 +84,7 @@ fn who_rests_is_given_what_nobody_else_could_run_and_what_somebody_chose_it_for(
             "{servers:?}"
         );
     }
-    // All rest, as after a cluster's first storm: everything goes on.
+    // Even if every server is damped, groups still run.
     let servers = [mimi.clone()];
     let wanted = [Wanted { servers: &servers, free: true, chosen: None }];
     assert_eq!(workers(set("mimi"), &set("mimi"), wanted.into_iter()), set("mimi"));

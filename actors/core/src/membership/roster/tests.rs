@@ -119,7 +119,7 @@ fn three_become_two_straight_from_closed_to_both() {
 
 #[test]
 fn r15_the_write_of_an_earlier_leader_is_overtaken_before_the_voters_change() {
-    // It noted "both" and is gone; its write may still be under way.
+    // It committed a note for the pair and died; its write may still be in flight.
     let mut third = Case { wanted: set(&[A, B, C]), ..Case::settled(&[A, B], 6, Mode::Majority) };
     third.found = Found::Read(Some(record(5, Mode::Majority)));
     third.note = Some(note(6, Mode::Pair(A, B), true));
