@@ -1,4 +1,4 @@
-//! The machine's clocks.
+//! Implements the `Clock` port with the system's clocks.
 
 use std::io;
 
@@ -9,17 +9,16 @@ use tasuki_core::{
 };
 use tasuki_system::clock;
 
-/// The clocks of this machine.
 #[derive(Clone, Debug)]
 pub struct SystemClock {
     boot: BootId,
 }
 
 impl SystemClock {
-    /// Reads the boot id once: it is the same for as long as this process lives.
+    /// Reads the boot id once, since it cannot change.
     ///
     /// # Errors
-    /// When `/proc` is not there.
+    /// When `/proc` is not mounted.
     pub fn new() -> io::Result<Self> {
         Ok(Self { boot: clock::boot_id()? })
     }

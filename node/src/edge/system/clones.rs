@@ -1,4 +1,5 @@
-//! The node's part in [clone detection](tasuki_system::address::find_original): what it waits for, and what it reports.
+//! The node's side of [clone detection](tasuki_system::address::find_original): a clone stays out, and the
+//! original raises an alert.
 
 use std::{collections::BTreeMap, net::IpAddr, time::Duration};
 
@@ -6,7 +7,7 @@ use tasuki_actors::NodeHandle;
 use tasuki_core::ids::{NetworkName, ServerName};
 use tasuki_system::address::{AddressConflict, find_original, refuse_clones};
 
-/// Between two log lines of a refused clone.
+/// Interval between the log lines of a refused clone.
 const REMINDER: Duration = Duration::from_secs(600);
 
 /// Returns unless `server` runs on another machine. A clone never joins by itself, not even after the original has

@@ -1,4 +1,4 @@
-//! The port `Fencer`: agents and scripts as programs, reservations on this server's disks.
+//! Implements the `Fencer` port: fence agents, scripts, and reservations on shared disks.
 
 use async_trait::async_trait;
 use tasuki_actors::ports::{FenceAction, FenceOrder, Fencer};
@@ -13,7 +13,6 @@ use tasuki_system::fence::{
     switch::Switch,
 };
 
-/// See the module.
 #[derive(Debug)]
 pub struct SystemFencer {
     me: ServerName,
@@ -21,20 +20,19 @@ pub struct SystemFencer {
 }
 
 impl SystemFencer {
-    /// The devices as this server of this cluster reaches them.
     #[must_use]
     pub fn new(me: ServerName, lineage: Lineage) -> Self {
         Self { me, lineage }
     }
 
-    /// A server's key at shared disks: as configured, in hexadecimal, or made of its name.
+    /// A server's reservation key: configured in hexadecimal, or derived from its name.
     fn key(&self, order: &FenceOrder, server: &ServerName) -> Result<u64, String> {
         let Some(text) = order.config.ports.get(server) else {
             return Ok(key_of(self.lineage.as_str(), server.as_str()));
         };
         let digits = text.trim_start_matches("0x");
         let key = u64::from_str_radix(digits, 16).ok().filter(|key| *key != 0);
-        key.ok_or_else(|| format!("`{text}` is no reservation key: write it as 0x and up to 16 digits"))
+        key.ok_or_else(|| format!("`{text}` is not a reservation key: write it as 0x and up to 16 digits"))
     }
 
     async fn switch(&self, order: &FenceOrder) -> Result<(), String> {
@@ -49,7 +47,9 @@ impl SystemFencer {
             }
             FenceKind::Reservation { devices } => return self.reserve(order, devices).await,
             // The fencing actor waits instead.
-            FenceKind::Watchdog => return Err("a watchdog takes no orders: its time has to pass".to_owned()),
+            FenceKind::Watchdog => {
+                return Err("a watchdog accepts no commands: its timeout has to expire".to_owned());
+            }
         };
         let done = match order.action {
             FenceAction::Off => device.off(limit).await,
@@ -65,7 +65,7 @@ impl SystemFencer {
         let own = self.key(order, &self.me)?;
         let done = match order.action {
             FenceAction::Off => cut_off(disks, own, self.key(order, &order.target)?, limit).await,
-            // A key belongs to the machine that sends it: nobody can register another one.
+            // A server can register only its own key.
             FenceAction::On if order.target != self.me => {
                 return Err(format!("{} has to register itself", order.target));
             }

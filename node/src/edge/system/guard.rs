@@ -1,4 +1,4 @@
-//! The guard process, through its socket.
+//! Implements the `Guard` port over the guard's socket.
 
 use std::{
     sync::{
@@ -24,20 +24,20 @@ use tasuki_system::{
 
 use crate::app::stack::Guarded;
 
-/// The guard, with the node's own look at the clocks (R38).
+/// The guard's client, with the node's own check for clock jumps (R38).
 #[derive(Debug)]
 pub struct SystemGuard {
     client: GuardClient,
     clocks: Mutex<ClockWatch>,
-    /// How long a lease lasts, in nanoseconds.
+    /// The lease duration in nanoseconds.
     lease: AtomicU64,
-    /// How long the synchronisation service may be silent. Held for moments only.
+    /// The hang timeout of the sync service. Locked only briefly.
     patience: Mutex<Patience>,
 }
 
 impl SystemGuard {
-    /// Takes over the guard's socket, within a tokio runtime. `main` has called
-    /// `tasuki_system::guard::die_with_parent` before.
+    /// Takes over the guard's socket. Must be called within a tokio runtime, after `main` has called
+    /// `tasuki_system::guard::die_with_parent`.
     ///
     /// # Errors
     /// When this process was not started by a guard.
@@ -50,7 +50,7 @@ impl SystemGuard {
         })
     }
 
-    /// What the guard says of itself.
+    /// The guard's start time and the number of nodes that it has started.
     #[must_use]
     pub fn guarded(&self) -> Guarded {
         let Some((began, nodes)) = guarded() else { return Guarded::default() };
@@ -58,8 +58,7 @@ impl SystemGuard {
         Guarded { since: WallTime(clock::wall().0.saturating_sub(ago)), nodes }
     }
 
-    /// Tells the guard the times that the cluster is configured for: at the start, and after each
-    /// change.
+    /// Sends the configured timing to the guard, at start-up and after each change.
     pub fn set_times(&self, timing: &Timing, on_hang: OnHang) {
         let lease = u64::try_from(timing.lease.as_nanos()).unwrap_or(u64::MAX);
         let first = self.lease.swap(lease, Ordering::Relaxed) == u64::MAX;
@@ -73,20 +72,20 @@ impl SystemGuard {
         self.client.set_times(timing.lease, timing.guard_budget, on_hang);
     }
 
-    /// How long a lease lasts.
+    /// The lease duration.
     #[must_use]
     pub fn lease(&self) -> Duration {
         Duration::from_nanos(self.lease.load(Ordering::Relaxed))
     }
 
-    /// How long the synchronisation service may be silent now: a lease, but not before it has heard of a
-    /// shorter one.
+    /// The current hang timeout of the sync service: one lease. A shorter lease takes effect only once the
+    /// service has seen it.
     #[must_use]
     pub fn patience(&self) -> Duration {
         self.patience.lock().unwrap_or_else(PoisonError::into_inner).at(clock::now())
     }
 
-    /// The guard's socket, for the watcher that shares nothing else with the node.
+    /// The guard's client, for the sync agent, which shares nothing else with the node.
     #[must_use]
     pub fn client(&self) -> GuardClient {
         self.client.clone()
@@ -107,7 +106,7 @@ impl Guard for SystemGuard {
     fn renew(&self, end: Timestamp) {
         let jump = self.clocks.lock().unwrap_or_else(PoisonError::into_inner).check();
         match jump {
-            // The end was computed by a clock that cannot be trusted.
+            // The expiry was computed from a clock that cannot be trusted.
             Some(jump) => self.client.stand_down(&jump.to_string()),
             None => self.client.renew(end),
         }

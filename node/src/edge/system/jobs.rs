@@ -1,4 +1,4 @@
-//! The jobs of `tasuki lock` on this server, as a port.
+//! Implements the `Jobs` port for the jobs of `tasuki lock`.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! What this machine logged, and how it is: the output of programs that every operator would call, each in a file.
+//! Collects this machine's logs and the output of standard diagnostic commands, one file each, for a support
+//! bundle.
 
 mod chosen;
 mod named_secrets;
@@ -31,21 +32,21 @@ use crate::app::{
     ports::{Machine, WallClock},
 };
 
-/// The machine on which this process runs.
+/// The local machine.
 pub struct SystemLogs;
 
-/// Journals may be long; everything else has ended by then.
+/// Timeout for a log, which may be long. Reports have a shorter one.
 const LOG_WITHIN: Duration = Duration::from_secs(600);
 const REPORT_WITHIN: Duration = Duration::from_secs(15);
 const PIECE: usize = 64 << 10;
-/// What journals are without systemd.
+/// The system logs of a machine without journald.
 const PLAIN_LOGS: [&str; 2] = ["/var/log/syslog", "/var/log/messages"];
 
-/// Programs that keep a clock right, as the kernel names their processes.
+/// Time synchronisation daemons, by process name.
 const CLOCK_KEEPERS: [&str; 7] =
     ["chronyd", "ntpd", "ntpd-rs", "systemd-timesyn", "openntpd", "phc2sys", "ntp-daemon"];
 
-/// How the machine is. Nothing here shows what programs were told: there may be passwords.
+/// The diagnostic commands. None shows process arguments, which may contain passwords.
 const REPORTS: &[(&str, &[&str])] = &[
     ("kernel", &["uname", "-a"]),
     ("uptime", &["uptime"]),
@@ -68,7 +69,7 @@ impl Machine for SystemLogs {
         let (to, found) = mpsc::channel(2);
         tokio::spawn(async move {
             tokio::select! {
-                // Nobody reads any more: what runs for it ends too.
+                // The reader is gone, so stop the commands too.
                 () = to.closed() => {}
                 _read_or_gone = all(since, &to) => {}
             }
@@ -90,13 +91,13 @@ impl Machine for SystemLogs {
         });
         let known =
             names.map(|name| name.trim().to_owned()).find(|name| CLOCK_KEEPERS.contains(&name.as_str()));
-        // Where the kernel does not say, nobody touches it.
+        // If the kernel does not tell, assume that the clock is synchronised and leave it alone.
         let is_kept = || wall_clock::is_kept().unwrap_or(true);
-        known.or_else(|| is_kept().then(|| "something that the kernel knows".to_owned()))
+        known.or_else(|| is_kept().then(|| "an unknown service, according to the kernel".to_owned()))
     }
 }
 
-/// The clock of the machine on which this process runs.
+/// The local wall clock.
 pub struct SystemWallClock;
 
 impl WallClock for SystemWallClock {
@@ -129,7 +130,7 @@ async fn all(since_then: WallTime, to: &Reader) -> Taken {
     chosen::all(Path::new(chosen::PLACE), since_then, to).await
 }
 
-/// The file into which this process logs, when somebody has started it so.
+/// This process's log file, if its stderr is redirected to one.
 fn own_log() -> Option<PathBuf> {
     let place = std::fs::read_link("/proc/self/fd/2").ok()?;
     place.is_file().then_some(place)
@@ -143,7 +144,7 @@ fn path() -> String {
     format!("{}:/usr/bin:/bin:/usr/sbin:/sbin", env::var("PATH").unwrap_or_default())
 }
 
-/// What is in a file now; what is written to it meanwhile may follow.
+/// Copies a file, possibly including data appended meanwhile.
 async fn copy(name: &str, file: &Path, to: &Reader) -> Taken {
     match tokio::fs::File::open(file).await {
         Ok(open) => read(name, open, Instant::now() + LOG_WITHIN, to).await,
@@ -151,7 +152,7 @@ async fn copy(name: &str, file: &Path, to: &Reader) -> Taken {
     }
 }
 
-/// A program with all that it has started: whatever still runs ends with this.
+/// A process group, killed on drop.
 struct Group {
     child: Child,
     runs: bool,
@@ -167,14 +168,14 @@ impl Group {
 
 impl Drop for Group {
     fn drop(&mut self) {
-        // Until it was waited for, its number is nobody else's.
+        // The pid cannot be reused until the child has been reaped.
         if let (true, Some(leader)) = (self.runs, self.child.id().and_then(|id| i32::try_from(id).ok())) {
             let _nothing_runs = killpg(Pid::from_raw(leader), Signal::SIGKILL);
         }
     }
 }
 
-/// Starts a program, and gives what it prints, errors too.
+/// Starts a program, with its stdout and stderr on the returned pipe.
 fn start(words: &[&str]) -> io::Result<(Group, pipe::Receiver)> {
     let [program, arguments @ ..] = words else { return Err(io::ErrorKind::InvalidInput.into()) };
     let (printed, print) = io::pipe()?;
@@ -194,7 +195,7 @@ fn start(words: &[&str]) -> io::Result<(Group, pipe::Receiver)> {
     Ok((Group { child, runs: true }, pipe::Receiver::from_owned_fd(printed.into())?))
 }
 
-/// What a program prints, errors too.
+/// Sends a program's stdout and stderr as the file `name`.
 async fn run(name: &str, words: &[&str], within: Duration, to: &Reader) -> Taken {
     let program = words.first().copied().unwrap_or_default();
     match start(words) {
@@ -214,7 +215,7 @@ async fn read(name: &str, mut from: impl AsyncRead + Unpin, until: Instant, to: 
     loop {
         let mut data = Vec::with_capacity(PIECE);
         match timeout_at(until, from.read_buf(&mut data)).await {
-            // The last piece is empty, as an empty file is.
+            // Send the final empty chunk too, so that an empty file is created.
             Ok(Ok(0)) => return to.send(Found { file: name.to_owned(), data }).await,
             Ok(Ok(_)) => to.send(Found { file: name.to_owned(), data }).await?,
             Ok(Err(error)) => return say(name, &format!("the rest cannot be read: {error}"), to).await,

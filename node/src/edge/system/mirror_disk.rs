@@ -1,8 +1,8 @@
-//! Mirrored disks as resources: opened, checked, mounted; unmounted and closed. The data path and the
-//! decisions are the mirrors' (`tasuki_actors::ohas::mirrors`); here is what a file system needs.
+//! The mirrored disk agent: promotes, checks and mounts a volume, and the reverse. Replication is in
+//! `tasuki_actors::ohas::mirrors`; this module handles the file system.
 //!
-//! A record is written before anything is done, so that whoever starts next knows of a mount. The device
-//! ends with the node (R34): a mount that an earlier node left is dead, and is taken off.
+//! A record is written before any change, so that the next node knows of the mount. The device ends with the
+//! node (R34), so a mount left by an earlier node is dead and gets detached.
 
 pub mod files;
 
@@ -34,18 +34,18 @@ use super::{
     mounted::{Mounts, failed, filesystem, mounts},
 };
 
-/// What is asked of the mirrors.
+/// The operations that this agent needs from the mirrors.
 #[async_trait]
 pub trait Disks: Send + Sync + 'static {
     /// Whether the registry knows the volume already.
     fn is_formed(&self, volume: &VolumeName) -> bool;
-    /// Opens it here and brings its device up.
+    /// Makes this server the primary and attaches the device.
     async fn promote(&self, volume: &VolumeName, epoch: Epoch) -> Result<Promoted, MirrorError>;
-    /// Takes the device away and closes it in order.
+    /// Detaches the device and demotes the volume cleanly.
     async fn demote(&self, volume: &VolumeName) -> Result<(), MirrorError>;
-    /// The device that is up here.
+    /// The attached device and its epoch.
     fn device(&self, volume: &VolumeName) -> Option<(Epoch, PathBuf)>;
-    /// Resolves when the device is of no use any more.
+    /// Resolves when the device becomes unusable.
     fn watch(&self, volume: &VolumeName) -> Option<oneshot::Receiver<String>>;
 }
 
@@ -72,12 +72,11 @@ impl Disks for MirrorsHandle {
     }
 }
 
-/// What is known of a disk that is, or was, up here.
+/// The record of a disk that is or was up here.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct HeldDisk {
-    /// The device as it was mounted; not known before it is up.
+    /// The device's path; `None` until it is attached.
     device: Option<PathBuf>,
-    /// Where it is mounted.
     mount: Option<PathBuf>,
 }
 
@@ -87,9 +86,9 @@ pub struct MirrorDisks {
     disks: OnceLock<Box<dyn Disks>>,
     records: Records<HeldDisk>,
     mounts: Mounts,
-    /// File systems whose making was begun, and may not have ended.
+    /// The directory with a marker for each file system whose `mkfs` may not have finished.
     unmade: PathBuf,
-    /// What is mounted and what is not changes in one place at a time.
+    /// Serialises changes to mounts.
     changing: Mutex<()>,
 }
 
@@ -100,7 +99,6 @@ impl std::fmt::Debug for MirrorDisks {
 }
 
 impl MirrorDisks {
-    /// Over the run folder that the other resources are recorded in.
     #[must_use]
     pub fn new(layout: &Layout, boot: BootId, confinement: Confinement) -> Self {
         Self {
@@ -113,7 +111,7 @@ impl MirrorDisks {
         }
     }
 
-    /// Once the mirrors are there. What comes before is refused.
+    /// Connects the mirrors once they have started. Earlier starts are refused.
     pub fn connect(&self, server: ServerName, disks: impl Disks) {
         let _once = self.server.set(server);
         let _once = self.disks.set(Box::new(disks));
@@ -123,7 +121,7 @@ impl MirrorDisks {
         self.disks.get().map(|disks| &**disks).ok_or_else(|| failed("TSK-1819", "the node is still starting"))
     }
 
-    /// Opens, checks and mounts it.
+    /// Promotes, checks and mounts the disk.
     pub async fn start(
         &self,
         order: &ResourceOrder,
@@ -139,7 +137,7 @@ impl MirrorDisks {
         if let Some(ended) = self.already_up(order, config, disks, &volume)? {
             return Ok(ended);
         }
-        // What an earlier node left there is dead.
+        // A mount left by an earlier node is dead.
         self.take_off_dead(&order.group, &order.resource)?;
         let is_new = !disks.is_formed(&volume) || self.is_unmade(&volume);
         let mkfs = is_new && config.mount.is_some();
@@ -176,7 +174,7 @@ impl MirrorDisks {
         Ok(promoted.ended)
     }
 
-    /// Makes the file system if it is new, checks it, and mounts it.
+    /// Creates the file system if it is new or else checks it, then mounts it.
     async fn bring_up(
         &self,
         volume: &VolumeName,
@@ -195,7 +193,7 @@ impl MirrorDisks {
         self.mounts.mount(&disk, device, mount, &config.filesystem, options).await
     }
 
-    /// It is up under this ownership already, mounted where it should be.
+    /// The exit watch, if the disk is already up in this epoch and mounted correctly.
     fn already_up(
         &self,
         order: &ResourceOrder,
@@ -216,9 +214,9 @@ impl MirrorDisks {
         Ok(disks.watch(volume))
     }
 
-    /// After a start that failed: nothing is left, or the record stays for the stop that follows.
+    /// Undoes a failed start. If that fails, the record stays for the following stop.
     async fn undo(&self, order: &ResourceOrder, disks: &dyn Disks, volume: &VolumeName, until: Instant) {
-        // A while beyond what the start had: what is being opened is closed in order.
+        // Allow time beyond the start's timeout, so that a promotion in progress is undone cleanly.
         let until = until.max(Instant::now() + Duration::from_secs(10));
         let undone = async {
             self.unmount(&order.group, &order.resource, until, MountUsers::End, &mut Vec::new()).await?;
@@ -227,17 +225,17 @@ impl MirrorDisks {
         match timeout_at(until, undone).await {
             Ok(Ok(())) => {
                 if let Err(error) = self.records.remove(&order.group, &order.resource) {
-                    tracing::warn!(%volume, %error, "the record of a disk stays");
+                    tracing::warn!(%volume, %error, "cannot remove the record of a disk");
                 }
             }
             Ok(Err(error)) => {
-                tracing::warn!(%volume, %error, "a disk that did not start is not wholly closed")
+                tracing::warn!(%volume, %error, "cannot fully close a disk after its failed start")
             }
-            Err(_) => tracing::warn!(%volume, "a disk that did not start is still being closed"),
+            Err(_) => tracing::warn!(%volume, "still closing a disk after its failed start"),
         }
     }
 
-    /// Unmounts and closes it; says also who had to be ended for that.
+    /// Unmounts and demotes the disk. Also returns warnings about the processes that had to be killed.
     pub async fn stop(
         &self,
         order: &ResourceOrder,
@@ -250,7 +248,7 @@ impl MirrorDisks {
         (ended, closed)
     }
 
-    /// Ends what no configuration speaks of any more.
+    /// Stops a disk that is no longer configured.
     pub async fn clean(
         &self,
         group: &GroupName,
@@ -260,7 +258,7 @@ impl MirrorDisks {
         self.close(group, resource, limit, MountUsers::End, &mut Vec::new()).await
     }
 
-    /// Unmounts and closes a disk by what its record says.
+    /// Unmounts and demotes the recorded disk.
     async fn close(
         &self,
         group: &GroupName,
@@ -286,8 +284,8 @@ impl MirrorDisks {
         self.records.remove(group, resource).map_err(record_error)
     }
 
-    /// Takes the mount off. Who is still in it is told, then ended, where that is configured; what is of its
-    /// own group in any case.
+    /// Unmounts the disk. Processes that still use it are signalled and then killed: all of them if so
+    /// configured, and the group's own in any case.
     async fn unmount(
         &self,
         group: &GroupName,
@@ -306,7 +304,7 @@ impl MirrorDisks {
         self.mounts.unmount(group, (&device, &mount), until, users, ended).await
     }
 
-    /// Whether it is up here; a mount without its device is taken off, and counts for nothing.
+    /// Checks whether the disk is up here. A mount without its device is detached and does not count.
     pub fn probe(
         &self,
         order: &ResourceOrder,
@@ -325,14 +323,14 @@ impl MirrorDisks {
         Ok(None)
     }
 
-    /// What is recorded, and so may be up.
+    /// The recorded disks that are up or mounted.
     pub fn running(&self) -> Result<Vec<(GroupName, ResourceName)>, AgentError> {
         let mut found = Vec::new();
         for record in self.all()? {
             let volume = VolumeName::new(record.resource.as_str());
             let up = self.disks.get().is_some_and(|disks| disks.device(&volume).is_some());
             let mounted = match (&record.content.device, &record.content.mount) {
-                // What cannot be found out counts as running.
+                // An unknown state counts as running.
                 (Some(device), Some(mount)) => {
                     mounts::at(mount).map_or(true, |at| at.as_ref() == Some(device))
                 }
@@ -345,7 +343,7 @@ impl MirrorDisks {
         Ok(found)
     }
 
-    /// Takes off a mount whose device went with the node that served it: nothing can be written to it.
+    /// Detaches a mount whose device ended with the node that served it, and so accepts no writes.
     fn take_off_dead(&self, group: &GroupName, resource: &ResourceName) -> Result<(), AgentError> {
         let _one = self.change();
         let Some(held) = self.held(group, resource)? else { return Ok(()) };
@@ -355,8 +353,8 @@ impl MirrorDisks {
         Ok(())
     }
 
-    /// C5: a file system that is there is not made over, unless that is said twice. Looked at before
-    /// anything is opened, so that nothing is remembered of the attempt.
+    /// Refuses to overwrite existing content unless `initial_mkfs` is `"force"`. Runs before the promotion,
+    /// so that a refusal leaves no state.
     fn refuse_found(&self, config: &MirrorDiskConfig) -> Result<(), AgentError> {
         let Some(server) = self.server.get() else { return Ok(()) };
         let data = config.areas(server).data;

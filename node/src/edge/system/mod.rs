@@ -1,5 +1,5 @@
-//! The ports to this machine, made real: clocks, guard, resources, looks. Translation only; what they do
-//! is in `tasuki-system`.
+//! Implements the actors' ports for this machine: clocks, guard, resources and probes. These are adapters;
+//! the mechanisms are in `tasuki-system`.
 
 mod agents;
 mod clock;

@@ -1,5 +1,5 @@
-//! Looks, taken by helper processes: this very program in another role. Only what the lease waits for is
-//! looked at here.
+//! Implements the `Prober` port. Probes run in helper processes of this same binary, except those that the
+//! lease waits for, which run in the node.
 
 use std::io;
 
@@ -12,7 +12,6 @@ use tokio::{process::Command, runtime::Handle, sync::watch};
 
 use super::ocf::Notes;
 
-/// Looks at things on this server.
 #[derive(Debug)]
 pub struct SystemProber {
     helpers: Looks,
@@ -22,14 +21,14 @@ pub struct SystemProber {
 }
 
 impl SystemProber {
-    /// Programs without a folder of their own run in that of `layout`.
+    /// Programs without their own working directory run in the data directory.
     ///
     /// # Errors
-    /// When there is no thread for it.
+    /// When the thread cannot be started.
     pub fn start(layout: &Layout) -> io::Result<Self> {
         let folder = layout.data_dir().to_owned();
         let program = move |_| {
-            // The very file this process runs, also while it is being replaced by another version.
+            // The running binary, even while an upgrade replaces the file.
             let mut program = Command::new("/proc/self/exe");
             program.arg0("tasuki").arg(HELPER_COMMAND).current_dir(&folder);
             program
@@ -38,13 +37,13 @@ impl SystemProber {
         Ok(Self { helpers, here, notes: Notes::of(layout), network: None })
     }
 
-    /// Hears of links from what follows the machine's network anyway.
+    /// Uses the existing network watcher for link notifications.
     #[must_use]
     pub fn following(self, network: Network) -> Self {
         Self { network: Some(network), ..self }
     }
 
-    /// Where it has helpers look.
+    /// The runtime that drives the helpers.
     #[must_use]
     pub fn thread(&self) -> Handle {
         self.helpers.thread()

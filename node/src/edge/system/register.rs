@@ -1,4 +1,4 @@
-//! The port `TieBreakRegister`: at a witness, or in the voting files.
+//! Implements the `TieBreakRegister` port, at a witness or in the voting files.
 
 mod files;
 mod witness;
@@ -13,7 +13,7 @@ use tasuki_storage::votes::Files;
 pub use self::{files::FilesRegister, witness::WitnessRegister};
 use crate::{edge::peer::Cuts, identity::Identity};
 
-/// Goes to where the record is.
+/// Dispatches by the record's location.
 #[derive(Debug)]
 pub struct SystemRegister {
     witness: WitnessRegister,
@@ -21,7 +21,7 @@ pub struct SystemRegister {
 }
 
 impl SystemRegister {
-    /// For this server. Connects to nobody yet.
+    /// Makes no connection yet.
     #[must_use]
     pub fn new(identity: &Identity, timing: &Timing, cuts: Arc<Cuts>, files: Arc<Files>) -> Self {
         let witness = WitnessRegister::new(identity.clone(), timing, cuts);

@@ -1,8 +1,8 @@
-//! The synchronisation agent: a thread that watches whether the synchronisation service moves (O9).
+//! The sync agent: a thread that detects a hung synchronisation service.
 //!
-//! It shares nothing with the runtime that it watches: no executor, no lock, no disk. So it may have
-//! real-time priority (round robin), and the guard, which hears its signs of life, notices when it
-//! hangs itself. Should it ever panic it begins again at once.
+//! It shares no executor, lock or disk with the runtime that it watches, so it can run at real-time priority
+//! (round robin). It sends heartbeats to the guard, which notices if the agent itself hangs. It restarts at
+//! once after a panic.
 
 use std::{
     io,
@@ -22,22 +22,22 @@ use super::SystemGuard;
 
 /// The thread's name, as `ps -L` and `top -H` show it.
 const NAME: &str = "sync-agent";
-/// A lease longer than this is looked at this often all the same.
+/// Maximum check interval, however long the lease is.
 const LONGEST: Duration = Duration::from_millis(250);
 
-/// Starts it; it ends with the process.
+/// Starts the thread, which ends with the process.
 ///
 /// # Errors
-/// When there is no thread to be had.
+/// When the thread cannot be spawned.
 pub fn start(guard: &Arc<SystemGuard>) -> io::Result<()> {
     let watched = guard.clone();
     let body = move || {
         let real_time = scheduling::watcher_in_time();
-        tracing::info!(real_time, "the synchronisation agent watches");
+        tracing::info!(real_time, "the synchronisation agent has started");
         loop {
             let once = AssertUnwindSafe(|| watch(&watched));
             if catch_unwind(once).is_err() {
-                tracing::error!("the synchronisation agent is started again");
+                tracing::error!("restarting the synchronisation agent");
             }
         }
     };
@@ -56,16 +56,16 @@ fn watch(guard: &SystemGuard) {
     }
 }
 
-/// For how long the service has not moved, if that is too long. Before its first beat it is
-/// starting, which may take as long as reading a registry takes.
+/// How long the service has stalled, if too long. Before its first heartbeat it is still starting, which
+/// takes as long as loading the registry.
 fn hang(last: Option<Timestamp>, now: Timestamp, lease: Duration) -> Option<Duration> {
     let silent = now.since(last?);
     (silent >= lease).then_some(silent)
 }
 
 fn tell(client: &GuardClient, silent: Duration) {
-    // First the guard: a log may block.
-    client.hangs(&format!("{} did not move for {} ms", Watched::Sync, silent.as_millis()));
+    // Notify the guard first, because logging may block.
+    client.hangs(&format!("{} made no progress for {} ms", Watched::Sync, silent.as_millis()));
     tracing::error!(?silent, "the synchronisation service hangs (TSK-1509)");
     // The guard kills this process now; there is nothing more to watch.
     thread::sleep(LONGEST);

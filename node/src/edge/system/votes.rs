@@ -1,4 +1,4 @@
-//! The service layer's port `Votes`: looks at voting files, makes them, and takes them out of use.
+//! Implements the service layer's `Votes` port: inspects, creates and retires voting files.
 
 use std::{
     path::{Path, PathBuf},
@@ -16,16 +16,14 @@ use crate::app::{
     wall_now,
 };
 
-/// One look, and making one file, may take this long.
+/// Timeout for inspecting or creating one file.
 const WITHIN: Duration = Duration::from_secs(5);
 
-/// See the module.
 pub struct SystemVotes {
     files: Arc<Files>,
 }
 
 impl SystemVotes {
-    /// Over these files.
     #[must_use]
     pub fn new(files: Arc<Files>) -> Self {
         Self { files }
@@ -36,7 +34,7 @@ impl SystemVotes {
     }
 }
 
-/// What blocks runs aside; a disk that does not answer is given up.
+/// Runs blocking work on another thread, with a timeout for a hung disk.
 async fn aside<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, String> {
     match tokio::time::timeout(WITHIN, tokio::task::spawn_blocking(work)).await {
         Ok(Ok(done)) => Ok(done),
@@ -64,7 +62,7 @@ impl Votes for SystemVotes {
             Err(error) => {
                 view.problem = error.to_string();
                 self.files.forget(path);
-                // It is none of ours: what is it then?
+                // Not a voting file of this cluster: find out what it is.
                 let place = path.to_owned();
                 match aside(move || examine(&place)).await {
                     Ok(Ok(Examined::Absent)) => {

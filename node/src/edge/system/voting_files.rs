@@ -1,4 +1,4 @@
-//! The port `VotingFiles`: blocks in files and on devices that the servers share.
+//! Implements the `VotingFiles` port over shared files and devices.
 
 use std::{path::Path, sync::Arc, time::Duration};
 
@@ -6,14 +6,13 @@ use async_trait::async_trait;
 use tasuki_actors::ports::{DiskBeat, VotingFileError, VotingFiles};
 use tasuki_storage::votes::{Files, VoteError};
 
-/// See the module.
 pub struct SystemVotingFiles {
     files: Arc<Files>,
     within: Duration,
 }
 
 impl SystemVotingFiles {
-    /// Over these files. One exchange may take `within`.
+    /// `within` is the timeout of one exchange.
     #[must_use]
     pub fn new(files: Arc<Files>, within: Duration) -> Self {
         Self { files, within }

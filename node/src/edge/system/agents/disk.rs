@@ -1,6 +1,7 @@
-//! Shared disks: checked and mounted here, and taken off before another server has them.
+//! The shared disk agent: checks and mounts the file system, and unmounts it before another server takes
+//! over.
 //!
-//! A record is written before anything is done. A mount outlives the node, and is adopted by the next one.
+//! A record is written before any change. A mount outlives the node and is adopted by the next one.
 
 use std::{
     collections::BTreeMap,
@@ -28,12 +29,12 @@ use tokio::{
 use super::{Agent, Name, mirror_disk::CLOSE_WITHIN, not_mine, record_error};
 use crate::edge::system::mounted::{Mounts, failed, filesystem, mounts};
 
-/// Between two looks at whether it is still mounted.
+/// Polling interval of the mount watch.
 const LOOK_EVERY: Duration = Duration::from_secs(2);
-/// What a start that failed has to undo gets so much time at least.
+/// Time allowed for undoing a failed start.
 const UNDO_WITHIN: Duration = Duration::from_secs(10);
 
-/// What is, or is to be, mounted.
+/// The record of a mount, written before mounting.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Held {
     device: PathBuf,
@@ -45,7 +46,7 @@ struct Held {
 pub(super) struct SharedDisks {
     records: Records<Held>,
     mounts: Mounts,
-    /// Who looks at each mount.
+    /// The watch task of each mount.
     watches: Mutex<BTreeMap<Name, AbortHandle>>,
 }
 
@@ -61,7 +62,7 @@ impl SharedDisks {
         Ok(record.map(|record| record.content))
     }
 
-    /// Resolves when it is mounted no more, though nobody here took it off.
+    /// Resolves when the disk is unmounted outside the cluster.
     fn watch(&self, order: &ResourceOrder, held: Held) -> oneshot::Receiver<String> {
         let (tell, ended) = oneshot::channel();
         let looks = tokio::spawn(async move {
@@ -103,7 +104,7 @@ impl SharedDisks {
         self.mounts.mount(&order.resource, &held.device, &held.mount, name, options).await
     }
 
-    /// Takes it off, by what its record says.
+    /// Unmounts the recorded mount.
     async fn take_off(
         &self,
         group: &GroupName,
@@ -134,7 +135,7 @@ impl Agent for SharedDisks {
             if held == wanted && is_mounted(&held).map_err(|error| failed("TSK-1813", error))? {
                 return Ok(Some(self.watch(order, held)));
             }
-            // The configuration has changed, or an earlier start was given up.
+            // The configuration has changed, or an earlier start was cancelled.
             self.take_off(&order.group, &order.resource, until, MountUsers::End, remarks).await?;
         }
         self.records
@@ -150,7 +151,7 @@ impl Agent for SharedDisks {
             let until = Instant::now() + UNDO_WITHIN;
             let undone = self.take_off(&order.group, &order.resource, until, MountUsers::End, remarks).await;
             if let Err(error) = undone {
-                tracing::warn!(resource = %order.resource, %error, "a disk that did not start may be mounted");
+                tracing::warn!(resource = %order.resource, %error, "the disk may still be mounted after its failed start");
             }
             return Err(error);
         }
@@ -172,7 +173,7 @@ impl Agent for SharedDisks {
 
     async fn running(&self) -> Result<Vec<Name>, AgentError> {
         let mut all = self.records.all().map_err(record_error)?;
-        // What cannot be found out counts as running.
+        // An unknown state counts as running.
         all.retain(|record| is_mounted(&record.content).unwrap_or(true));
         Ok(all.into_iter().map(|record| (record.group, record.resource)).collect())
     }
@@ -198,7 +199,7 @@ fn is_mounted(held: &Held) -> io::Result<bool> {
 fn is_block_device(device: &Path) -> Result<(), String> {
     match fs::metadata(device) {
         Ok(file) if file.file_type().is_block_device() => Ok(()),
-        Ok(_) => Err(format!("{} is no block device", device.display())),
+        Ok(_) => Err(format!("{} is not a block device", device.display())),
         Err(error) => Err(format!("{} cannot be used: {error}", device.display())),
     }
 }

@@ -1,7 +1,7 @@
-//! The file that tells a listener where to listen: written before its start, and anew while it runs.
+//! Generates the file that gives a listener its addresses: before its start, and again when they change.
 //!
-//! What a program has read of it last is kept in the run folder. So a change that a node did not get to tell, because
-//! it ended or something else came first, is told by the next one.
+//! The content that each program last loaded is kept in the runtime directory. If a node stops or is
+//! interrupted before it has reloaded the program, the next one does so.
 
 use std::{
     collections::BTreeMap,
@@ -26,15 +26,14 @@ use tokio::task::spawn_blocking;
 
 use super::exec::failed;
 
-/// No template is longer.
+/// Maximum template size in bytes.
 const LONGEST: u64 = 1 << 20;
-/// How long a program may take to read its file anew.
+/// Timeout of the reload command.
 const READ_WITHIN: Duration = Duration::from_secs(60);
 
-/// The files of this server's listeners.
 #[derive(Debug)]
 pub(super) struct EndPoints {
-    /// What each program has read, by group and resource.
+    /// The directory with the content that each program last loaded.
     read: PathBuf,
     base: PathBuf,
 }
@@ -44,15 +43,15 @@ impl EndPoints {
         Self { read: layout.run_dir().join("end-points"), base: layout.data_dir().to_owned() }
     }
 
-    /// For a program that is about to start, where it has such a file.
+    /// Writes the program's file, if it has one.
     pub(super) async fn before_start(&self, order: &ResourceOrder) -> Result<(), AgentError> {
         let Some(file) = EndPointsFile::told(&order.environment) else { return Ok(()) };
-        // On another server the template may be there, and right.
+        // Another server may have a valid template.
         let text = self.write(file, order).await.map_err(AgentError::Unfit)?;
         self.has_read(order, text).await
     }
 
-    /// For a program that runs.
+    /// Rewrites the file of a running program, and reloads the program if the content has changed.
     pub(super) async fn reload(
         &self,
         order: &ResourceOrder,
@@ -86,7 +85,7 @@ impl EndPoints {
         self.has_read(order, text).await.map(|()| Reload::Taken)
     }
 
-    /// Makes the file as it is to be now.
+    /// Renders the template, writes the file if it differs, and returns the content.
     async fn write(&self, file: EndPointsFile, order: &ResourceOrder) -> Result<String, String> {
         let environment = order.environment.clone();
         let made = blocking(move || {
@@ -114,7 +113,7 @@ impl EndPoints {
     }
 }
 
-/// What is wrong on this server with the template of a resource that is configured only, if anything.
+/// Validates a resource's template on this server before the resource runs. Returns the problem, if any.
 pub(super) async fn unfit(name: &ResourceName, resource: &ResourceConfig) -> Option<String> {
     let file = EndPointsFile::of(resource)?;
     let (name, resource) = (name.clone(), resource.clone());
@@ -125,9 +124,9 @@ pub(super) async fn unfit(name: &ResourceName, resource: &ResourceConfig) -> Opt
     checked.await.err().map(|error| error.to_string())
 }
 
-/// Away from the threads that renew the lease: a template may be on a disk that does not answer.
+/// Keeps file access off the async threads: a template may be on a hung disk.
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
-    spawn_blocking(work).await.unwrap_or_else(|_| Err(io::Error::other("the node ends")))
+    spawn_blocking(work).await.unwrap_or_else(|_| Err(io::Error::other("the node is shutting down")))
 }
 
 fn wrong(path: &str, why: &dyn std::fmt::Display) -> io::Error {
@@ -136,10 +135,10 @@ fn wrong(path: &str, why: &dyn std::fmt::Display) -> io::Error {
 
 fn read(template: &str) -> io::Result<(String, Metadata)> {
     let unreadable = |error: io::Error| wrong(template, &format!("cannot be read: {error}"));
-    // Opened only where that does not wait for somebody who writes.
+    // Opening anything but a regular file, such as a FIFO, could block.
     let is_file = fs::metadata(template).map_err(unreadable)?.is_file();
     if !is_file {
-        return Err(wrong(template, &"is no file"));
+        return Err(wrong(template, &"is not a regular file"));
     }
     let file = File::open(template).map_err(unreadable)?;
     let like = file.metadata().map_err(unreadable)?;
@@ -151,11 +150,11 @@ fn read(template: &str) -> io::Result<(String, Metadata)> {
     Ok((text, like))
 }
 
-/// At once as a whole, for those who may read the template.
+/// Replaces the file atomically, with the template's owner and mode.
 fn put(path: &Path, text: &str, like: &Metadata) -> io::Result<()> {
-    let name = path.file_name().ok_or_else(|| io::Error::other("it names no file"))?;
-    let folder = path.parent().ok_or_else(|| io::Error::other("it names no file"))?;
-    // In /run, nothing is left after a boot.
+    let name = path.file_name().ok_or_else(|| io::Error::other("not a file path"))?;
+    let folder = path.parent().ok_or_else(|| io::Error::other("not a file path"))?;
+    // A directory under /run does not survive a reboot.
     fs::create_dir_all(folder)?;
     let beside = folder.join(format!(".{}.tasuki", name.to_string_lossy()));
     match fs::remove_file(&beside) {

@@ -1,4 +1,4 @@
-//! Programs: started and stopped by the launcher.
+//! The agent for `exec` resources, which starts and stops programs through the launcher.
 
 use async_trait::async_trait;
 use tasuki_actors::ports::{AgentError, Probe, Reload, ResourceOrder};
@@ -18,7 +18,6 @@ use tokio::sync::oneshot;
 
 use super::{Agent, Name, end_points::EndPoints, not_mine};
 
-/// The programs of this server.
 #[derive(Debug)]
 pub(super) struct Programs {
     launcher: Launcher,
@@ -26,7 +25,7 @@ pub(super) struct Programs {
 }
 
 impl Programs {
-    /// Within a tokio runtime.
+    /// Must be called within a tokio runtime.
     pub(super) fn new(layout: Layout, boot: BootId) -> Self {
         let confinement = Confinement::inherited(&layout);
         let end_points = EndPoints::new(&layout);
@@ -35,12 +34,12 @@ impl Programs {
         Self { launcher, end_points }
     }
 
-    /// Who starts and stops them, for other agents that run programs.
+    /// The launcher, shared with other agents that run programs.
     pub(super) fn launcher(&self) -> Launcher {
         self.launcher.clone()
     }
 
-    /// Whether it is up already: a start leaves it as it is.
+    /// Whether the program already runs, in which case a start leaves it alone.
     fn is_up(&self, order: &ResourceOrder, config: &ExecConfig) -> Result<bool, AgentError> {
         Ok(match self.launcher.probe(program(order, config)).map_err(failed)? {
             Found::Running(Some(mut ended)) => ended.try_recv().is_err(),
@@ -102,7 +101,7 @@ impl Agent for Programs {
         self.launcher.probe(program(order, exec(order)?)).map(found).map_err(failed)
     }
 
-    /// It learns of other end points; everything else of it is as it was started.
+    /// Only the end points can be reloaded.
     async fn reload(&self, order: &ResourceOrder) -> Result<Reload, AgentError> {
         self.end_points.reload(order, exec(order)?).await
     }
@@ -131,15 +130,15 @@ fn program<'a>(order: &'a ResourceOrder, config: &'a ExecConfig) -> Program<'a> 
         config,
         environment: &order.environment,
         at_lease_end: order.at_lease_end,
-        // What is handed over openly, and was not meant so, is of a configuration from before that was
-        // refused: it goes on running.
+        // An undeclared handover to another service manager comes from a configuration older than the check
+        // that refuses it, and keeps working.
         may_live_elsewhere: config.only_configures || hands_over(&config.start).is_some(),
     }
 }
 
 fn told(handover: &Handover) -> String {
     format!(
-        "TSK-1027: `{}` hands the program to {}: a server that is cut off could not stop it",
+        "TSK-1027: `{}` hands the program to {}: an isolated server could not stop it",
         handover.command, handover.to
     )
 }

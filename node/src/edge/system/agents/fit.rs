@@ -1,5 +1,6 @@
-//! What a configuration brings to this server and could never work there: found at the push, and not in the night
-//! in which it is needed. What may pass by itself, such as a cable, is waited for at the start instead.
+//! Checks at `config push` for anything in a configuration that can never work on this server, so that it is
+//! not first discovered during a failover. Transient problems, such as a link that is down, are awaited at
+//! the start instead.
 
 use std::{collections::BTreeMap, net::IpAddr, path::Path};
 
@@ -10,7 +11,7 @@ use tasuki_system::address::{self, AddressError, DeviceState};
 use super::floating_ip::spec;
 use crate::app::ports::Brought;
 
-/// One sentence for each lack. `ours` are the addresses that this server holds for the cluster.
+/// One message per problem. `ours` are the floating addresses that this server holds.
 pub(super) fn lacks(brought: &Brought, ours: &[IpAddr]) -> Vec<String> {
     let mut found: Vec<String> = brought.addresses.iter().filter_map(|own| lacks_own(*own)).collect();
     found.extend(brought.lines.iter().filter_map(|line| lacks_line(line)));
@@ -34,7 +35,7 @@ pub(super) fn lacks(brought: &Brought, ours: &[IpAddr]) -> Vec<String> {
     found
 }
 
-/// Whether an address could not be taken at any time, as this server is now.
+/// Whether the error is permanent on this server as it is configured.
 fn stays(error: &AddressError) -> bool {
     match error {
         AddressError::NoInterface { .. }
@@ -50,7 +51,7 @@ fn stays(error: &AddressError) -> bool {
 fn lacks_own(own: IpAddr) -> Option<String> {
     matches!(address::home_of(own), Ok(None)).then(|| {
         format!(
-            "no interface has {own}, which is to be this server's own address (TSK-1116); add it there first, or \
+            "no interface has {own}, which is configured as this server's own address (TSK-1116); add it there first, or \
              correct it"
         )
     })
@@ -58,11 +59,14 @@ fn lacks_own(own: IpAddr) -> Option<String> {
 
 fn lacks_line(line: &Path) -> Option<String> {
     (!line.exists()).then(|| {
-        format!("there is no {}, which is to carry heartbeats (TSK-1117); correct `device`", line.display())
+        format!(
+            "there is no {}, which is configured for heartbeats (TSK-1117); correct `device`",
+            line.display()
+        )
     })
 }
 
-/// Who cannot be asked for may well be there.
+/// A failed lookup does not count as a missing user.
 fn is_known(user: &str) -> bool {
     !matches!(User::from_name(user), Ok(None))
 }

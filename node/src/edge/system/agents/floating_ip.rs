@@ -1,4 +1,4 @@
-//! Floating addresses: taken, watched and dropped over netlink.
+//! The floating IP address agent: adds, watches and removes addresses through netlink.
 
 use std::{
     collections::BTreeMap,
@@ -26,15 +26,14 @@ use tokio::{
 
 use super::{Agent, Name, not_mine, record_error};
 
-/// What comes and goes between two looks at the network changes nothing that is followed.
+/// Retry interval, in case a brief network change goes unnoticed.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
 
-/// The floating addresses of this server.
 #[derive(Debug)]
 pub(super) struct Addresses {
-    /// What the guard drops at the lease's end: written before an address is added.
+    /// The addresses that the guard removes at lease expiry; written before an address is added.
     records: Records<HeldAddress>,
-    /// Dropped, a watch ends.
+    /// Dropping a watch ends it.
     watches: Mutex<BTreeMap<Name, Watch>>,
     network: Network,
     two_leases: Mutex<Duration>,
@@ -55,13 +54,13 @@ impl Addresses {
         *self.two_leases.lock().unwrap_or_else(PoisonError::into_inner) = two_leases;
     }
 
-    /// The addresses that this server has for the cluster.
+    /// The floating addresses that this server holds.
     pub(super) fn all_held(&self) -> Vec<IpAddr> {
         let all = self.records.all().unwrap_or_default();
         all.into_iter().map(|record| record.content.address).collect()
     }
 
-    /// Takes an address; waits for the interface, the cable, or the server's own address that it needs.
+    /// Adds an address, first waiting for the interface, link or own address that it needs.
     async fn take(
         &self,
         order: &ResourceOrder,
@@ -72,7 +71,7 @@ impl Addresses {
             if is_same(&held, &spec) && address::is_present(&held).map_err(failed)? {
                 return Ok(self.watch(order, &held, WatchOptions::adopted()));
             }
-            // The configuration has changed, or somebody removed it.
+            // The configuration has changed, or the address was removed externally.
             self.let_go(&order.group, &order.resource)?;
         }
         let mut network = self.network.clone();
@@ -83,7 +82,7 @@ impl Addresses {
                 }
                 Err(error) => return Err(failed(error)),
                 Ok(held) => match self.take_now(order, held).await {
-                    // Away again, before it was taken.
+                    // The prerequisite disappeared again before the address was added.
                     Err(Untaken::Address(error)) if error.may_pass() => {}
                     Err(Untaken::Address(error)) => return Err(failed(error)),
                     Err(Untaken::Record(error)) => return Err(record_error(error)),
@@ -93,20 +92,20 @@ impl Addresses {
         }
     }
 
-    /// Asks for it, records it, adds and announces it.
+    /// Probes for a duplicate, then records, adds and announces the address.
     async fn take_now(
         &self,
         order: &ResourceOrder,
         held: HeldAddress,
     ) -> Result<oneshot::Receiver<String>, Untaken> {
-        // From a lost server it is taken whoever answers, so clients do not wait for that.
+        // After a server's loss the address is taken regardless, so the probe would only delay clients.
         if !order.after_loss {
             address::probe_duplicate(&held).await?;
         }
         let (group, resource) = (&order.group, &order.resource);
         self.records.write(group, resource, order.epoch, held.clone())?;
         if let Err(error) = address::acquire(&held) {
-            // Nothing was added: the record must not make the guard drop somebody else's.
+            // Nothing was added, so the record must not make the guard remove a foreign address.
             self.records.remove(group, resource)?;
             return Err(error.into());
         }
@@ -136,7 +135,7 @@ impl Addresses {
         ended
     }
 
-    /// Removes exactly what was recorded; without a record there is nothing of ours.
+    /// Removes exactly the recorded address; without a record there is nothing to remove.
     fn let_go(&self, group: &GroupName, resource: &ResourceName) -> Result<(), AgentError> {
         self.watches().remove(&(group.clone(), resource.clone()));
         if let Some(held) = self.held(group, resource)? {
@@ -179,14 +178,14 @@ impl Agent for Addresses {
     }
 
     fn missing(&self, order: &ResourceOrder) -> Option<watch::Receiver<Option<String>>> {
-        // Where a network resource looks at its subnet, that one decides.
+        // If a `network` resource watches the subnet, that resource decides.
         let address = address_of(order).ok().filter(|address| address.extras.network.is_none())?;
         Some(self.network.missing(&spec(address)))
     }
 
     async fn running(&self) -> Result<Vec<Name>, AgentError> {
         let mut held = self.records.all().map_err(record_error)?;
-        // What cannot be found out counts as running.
+        // An unknown state counts as running.
         held.retain(|record| address::is_present(&record.content).unwrap_or(true));
         Ok(held.into_iter().map(|record| (record.group, record.resource)).collect())
     }

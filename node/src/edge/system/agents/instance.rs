@@ -1,5 +1,4 @@
-//! What an agent does to its instance here besides starting and stopping it: it promotes and demotes it, and some
-//! recover one that has failed.
+//! Runs the actions of a promotable agent other than start and stop: promote, demote and in-place recovery.
 
 use std::{borrow::Cow, collections::BTreeMap, path::PathBuf, time::Duration};
 
@@ -18,7 +17,7 @@ use tasuki_system::{
 use super::{exec::failed, not_mine};
 use crate::edge::system::ocf::{MOST_SAID, Notes, complaint, look};
 
-/// The instances with roles on this server.
+/// The promotable instances on this server.
 #[derive(Debug)]
 pub(super) struct Instances {
     notes: Notes,
@@ -40,7 +39,7 @@ impl Instances {
         Ok(programs)
     }
 
-    /// What one of the agent's actions came to, and what it complains about.
+    /// Runs an agent action, and returns its result and a description of the failure.
     pub(super) async fn act(
         &self,
         command: &[String],
@@ -55,8 +54,7 @@ impl Instances {
         Ok((OcfCode::of(code), why))
     }
 
-    /// Has the agent do something to its instance for which some start programs: these are the instance's, and are ended
-    /// with it.
+    /// Runs an action that may start processes. They belong to the instance and end with it.
     pub(super) async fn change(
         &self,
         command: &[String],
@@ -70,7 +68,7 @@ impl Instances {
         let instance = Program {
             group: &group,
             resource: &resource,
-            epoch: Epoch(0), // nothing is recorded of it
+            epoch: Epoch(0), // no record is written
             config: &programs,
             environment: &BTreeMap::new(),
             at_lease_end: AtLeaseEnd::Stop,
@@ -87,7 +85,7 @@ impl Instances {
         }
     }
 
-    /// Ends all programs of the instance.
+    /// Kills all processes of the instance.
     pub(super) async fn end(&self, environment: &BTreeMap<String, String>) -> Result<(), AgentError> {
         match named(environment) {
             Some((group, resource)) => self.launcher.clean(&group, &resource).await.map_err(failed),
@@ -95,7 +93,7 @@ impl Instances {
         }
     }
 
-    /// What is promised at [`tasuki_actors::ports::ResourceAgent::recover`].
+    /// Implements [`tasuki_actors::ports::ResourceAgent::recover`].
     pub(super) async fn recover(&self, order: &ResourceOrder) -> Result<bool, AgentError> {
         let probe = self.programs(order, Call::Probe)?;
         let Some(check) = &probe.check else { return Ok(false) };
@@ -106,23 +104,23 @@ impl Instances {
         let hears = self.programs(order, Call::Notify)?;
         let Some(notify) = &hears.check else { return Ok(false) };
         let mends = async || -> Result<bool, AgentError> {
-            // Whatever it says of this: how it does then is what counts.
+            // Ignore the action's result: only the state afterwards counts.
             let (_, why) = self.change(&notify.command, notify.timeout, &hears.environment).await?;
             let recovered = matches!(state().await?.0, OcfCode::Ok | OcfCode::Promoted);
-            tracing::info!(resource = %order.resource, recovered, why, "its agent has heard of its recovery");
+            tracing::info!(resource = %order.resource, recovered, why, "notified the agent of its recovery");
             Ok(recovered)
         };
         let recovered = mends().await?;
         if recovered || !order.kind.has_only_programs() {
             return Ok(recovered);
         }
-        // A process that has outlived the crash keeps a new database from starting.
+        // A process that survived the crash can keep a new database from starting.
         self.end(&hears.environment).await?;
         mends().await
     }
 }
 
-/// The group and the resource of the instance that an agent is told to work on.
+/// The group and resource that an agent's environment names.
 fn named(environment: &BTreeMap<String, String>) -> Option<(GroupName, ResourceName)> {
     let of = |name: &str| environment.get(name).map(String::as_str);
     Some((of(INSTANCE)?.into(), of("OCF_RESOURCE_INSTANCE")?.into()))

@@ -57,7 +57,8 @@ impl Blocked {
         });
     }
 
-    /// The guard's list, until it is empty. A file that has been deleted is no news: the guard writes it again.
+    /// Follows the guard's list until it is empty. A deleted file is ignored, because the guard writes it
+    /// again.
     fn follow_guard(&self) -> watch::Receiver<Leftovers> {
         let file = self.guard_file.clone();
         let (sender, receiver) = watch::channel(file.read().unwrap_or_default());

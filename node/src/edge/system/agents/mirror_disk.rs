@@ -1,4 +1,4 @@
-//! Mirrored disks, as every other type.
+//! Adapts the mirrored disks to the common agent interface.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 
 use super::{Agent, MirrorDisks, Name, not_mine};
 
-/// How long a disk that no configuration speaks of any more may take to close.
+/// Timeout for closing a disk that is no longer configured.
 pub(super) const CLOSE_WITHIN: Duration = Duration::from_secs(60);
 
 #[async_trait]

@@ -1,5 +1,5 @@
-//! Resources, each by the agent of its type: one file a type, and for a type that is a table
-//! (`tasuki_core::types`) one line in [`by_table`].
+//! Dispatches resource operations to the agent of each type. Each type has its own file, and a table-defined
+//! type (`tasuki_core::types`) also has a line in [`by_table`].
 
 mod disk;
 mod end_points;
@@ -49,13 +49,13 @@ use crate::app::{
     types::AttributeView,
 };
 
-/// How long is looked for what this server lacks; a start would find it too.
+/// Timeout of the check for missing prerequisites; a start would find them too.
 const LACKS_WITHIN: Duration = Duration::from_secs(3);
 
-/// A resource on this server.
+/// Identifies a resource on this server.
 type Name = (GroupName, ResourceName);
 
-/// Starts and stops the resources of one type. What each method promises is said at [`ResourceAgent`].
+/// Starts and stops the resources of one type. The methods are documented at [`ResourceAgent`].
 #[async_trait]
 trait Agent: Send + Sync {
     async fn start(
@@ -72,15 +72,15 @@ trait Agent: Send + Sync {
         None
     }
     async fn running(&self) -> Result<Vec<Name>, AgentError>;
-    /// By what is recorded alone. Where nothing is, there is nothing to do.
+    /// Stops a resource using only its record. Does nothing without one.
     async fn clean(&self, group: &GroupName, resource: &ResourceName) -> Result<(), AgentError>;
-    /// Why this server could not run what is only configured yet, with what to do; of types that are tables.
+    /// Why this server could not run a table-defined resource, with remedies.
     async fn unfit(&self, _typed: &TypedConfig) -> Vec<String> {
         Vec::new()
     }
 }
 
-/// The agents of the types that are tables.
+/// The agents of the table-defined types.
 fn by_table(
     layout: &Layout,
     boot: &BootId,
@@ -108,7 +108,7 @@ pub struct SystemAgent {
     ocf: OcfAgents,
     instances: Instances,
     blocked: Blocked,
-    /// What was odd about a start or stop, until it is asked for.
+    /// Warnings from starts and stops, until they are collected.
     remarks: Mutex<BTreeMap<Name, Vec<String>>>,
 }
 
@@ -119,8 +119,8 @@ impl fmt::Debug for SystemAgent {
 }
 
 impl SystemAgent {
-    /// An agent over the run folder that it shares with the guard. A new owner of an address
-    /// announces it for `two_leases` (R39). Within a tokio runtime.
+    /// Uses the runtime directory shared with the guard. A new owner of an address announces it for
+    /// `two_leases` (R39). Must be called within a tokio runtime.
     #[must_use]
     pub fn new(layout: Layout, boot: BootId, two_leases: Duration) -> Self {
         let programs = Programs::new(layout.clone(), boot.clone());
@@ -138,19 +138,19 @@ impl SystemAgent {
         }
     }
 
-    /// The mirrored disks, which need the mirrors of a node that has started.
+    /// The mirrored disk agent, which must be connected to the node's mirrors after start-up.
     #[must_use]
     pub fn disks(&self) -> &MirrorDisks {
         &self.disks
     }
 
-    /// What follows the machine's network.
+    /// The watcher of the machine's network.
     #[must_use]
     pub fn network(&self) -> Network {
         self.network.clone()
     }
 
-    /// After a change of the configured times.
+    /// Called after a timing change.
     pub fn set_two_leases(&self, two_leases: Duration) {
         self.addresses.set_two_leases(two_leases);
     }
@@ -273,7 +273,7 @@ impl ResourceCheck for SystemAgent {
 
     async fn lacks(&self, brought: Brought) -> Vec<String> {
         let ours = self.addresses.all_held();
-        // Users may be looked up on a server of names.
+        // User lookups may block on a directory service.
         let looked = tokio::task::spawn_blocking(move || fit::lacks(&brought, &ours));
         timeout(LACKS_WITHIN, looked).await.ok().and_then(Result::ok).unwrap_or_default()
     }
@@ -297,14 +297,14 @@ impl ResourceCheck for SystemAgent {
     }
 }
 
-/// A type that only a later version has.
+/// The error for a type that only a later version knows.
 fn not_mine(order: &ResourceOrder) -> AgentError {
     let (resource, of) = (&order.resource, order.kind.type_name());
     AgentError::Failed(format!("TSK-1307: this version cannot run {resource}: it has no type {of}"))
 }
 
 pub(super) fn record_error(error: io::Error) -> AgentError {
-    AgentError::Failed(format!("TSK-1307: record of what runs: {error}"))
+    AgentError::Failed(format!("TSK-1307: cannot access the record of running resources: {error}"))
 }
 
 #[cfg(test)]

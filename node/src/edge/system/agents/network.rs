@@ -1,4 +1,5 @@
-//! Networks: online while an interface with an address of the subnet has a link. Nothing is changed here.
+//! The agent for `network` resources, which are online while an interface in the subnet has a link. It
+//! changes nothing.
 
 use std::time::Duration;
 
@@ -17,14 +18,12 @@ use tokio::{
 
 use super::{Agent, Name, not_mine};
 
-/// What is missing of a subnet, as that changes.
+/// Watches for the subnet's missing interface or link.
 type Missing = watch::Receiver<Option<String>>;
 
-/// The subnets that this server looks at.
 pub(super) struct Networks(Network);
 
 impl Networks {
-    /// Looks with what follows the machine's network anyway.
     pub(super) fn new(network: Network) -> Self {
         Self(network)
     }
@@ -33,7 +32,7 @@ impl Networks {
         let typed = order.kind.typed(NETWORK).ok_or_else(|| not_mine(order))?;
         let spec = subnet(typed).ok_or_else(|| {
             let (subnet, name) = (typed.text("subnet"), &order.resource);
-            AgentError::Unfit(format!("TSK-1307: `{subnet}`, the subnet of {name}, is none"))
+            AgentError::Unfit(format!("TSK-1307: `{subnet}`, the subnet of {name}, is not a valid subnet"))
         })?;
         Ok((self.0.missing(&spec), typed.time("patience")))
     }
@@ -66,7 +65,7 @@ impl Agent for Networks {
         self.follow(order).ok().map(|(missing, _)| missing)
     }
 
-    /// Nothing that would have to be stopped.
+    /// There is never anything to stop.
     async fn running(&self) -> Result<Vec<Name>, AgentError> {
         Ok(Vec::new())
     }
@@ -76,7 +75,7 @@ impl Agent for Networks {
     }
 }
 
-/// Its first address stands for the whole subnet.
+/// The subnet, represented by its first address.
 fn subnet(typed: &TypedConfig) -> Option<AddressSpec> {
     let (address, prefix) = typed.text("subnet").split_once('/')?;
     Some(AddressSpec {
@@ -96,7 +95,7 @@ async fn back(missing: &mut Missing) {
     }
 }
 
-/// Tells when something has been missing for longer than `patience`.
+/// Resolves when the subnet has been unavailable for longer than `patience`.
 fn until_lost(mut missing: Missing, patience: Duration) -> oneshot::Receiver<String> {
     let (mut tell, lost) = oneshot::channel();
     tokio::spawn(async move {
@@ -115,7 +114,7 @@ fn until_lost(mut missing: Missing, patience: Duration) -> oneshot::Receiver<Str
         };
         tokio::select! {
             what = found => drop(tell.send(what)),
-            () = tell.closed() => {} // nobody wants to know any more
+            () = tell.closed() => {} // the receiver is gone
         }
     });
     lost

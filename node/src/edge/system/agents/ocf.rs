@@ -1,7 +1,8 @@
-//! Resources that agents of the Open Cluster Framework run.
+//! Runs OCF (Open Cluster Framework) resource agents.
 //!
-//! What an agent has set up may be the kernel's: an address, a mount. So how to undo it is recorded before it is
-//! begun, and the guard does that at a lease's end. Whether it runs only its `monitor` knows.
+//! An agent may set up kernel state, such as an address or a mount. Its stop command is therefore recorded
+//! before the start, and the guard runs it at lease expiry. Only the `monitor` action can tell whether a
+//! resource runs.
 
 use std::{
     borrow::Cow,
@@ -30,7 +31,7 @@ use crate::{
     stand_in::ALONE,
 };
 
-/// The agents that run something on this server.
+/// The OCF resources on this server.
 #[derive(Debug)]
 pub(super) struct Agents {
     launcher: Launcher,
@@ -40,11 +41,11 @@ pub(super) struct Agents {
     base: PathBuf,
 }
 
-/// What an agent says of its resource.
+/// The result of an agent's `monitor` action.
 enum Is {
     Up,
     Down,
-    /// The agent cannot work here, and so cannot tell.
+    /// The agent cannot work on this server, so the state is unknown.
     Unfit(String),
     Broken(String),
 }
@@ -53,7 +54,7 @@ impl Agents {
     pub(super) fn new(layout: &Layout, boot: &BootId, launcher: Launcher) -> Self {
         let notes = Notes::of(layout);
         if let Err(error) = notes.begin(boot) {
-            tracing::error!(%error, "TSK-1307: agents have no folder to note in that they run");
+            tracing::error!(%error, "TSK-1307: cannot create the state directory for OCF agents");
         }
         let set_up = Records::new(layout.records_of(OCF), boot.clone());
         let said = OcfAgents::new(layout);
@@ -63,7 +64,7 @@ impl Agents {
     fn programs(&self, order: &ResourceOrder, call: Call) -> Result<ExecConfig, AgentError> {
         let programs = order.kind.programs(&order.resource, call).map(Cow::into_owned);
         let mut programs = programs.ok_or_else(|| not_mine(order))?;
-        // What the cluster knows of the others, where its instances have roles.
+        // The state of the other instances of a promotable resource.
         let of_roles = order.environment.iter().filter(|(name, _)| name.starts_with("OCF_"));
         programs.environment.extend(of_roles.map(|(name, value)| (name.clone(), value.clone())));
         self.notes.tell(&mut programs.environment);
@@ -97,7 +98,7 @@ impl Agents {
 
     fn record(&self, order: &ResourceOrder) -> Result<(), AgentError> {
         let mut programs = self.programs(order, Call::Stop)?;
-        // The guard runs it where the cluster is out of reach.
+        // The guard runs this command without access to the cluster.
         if order.kind.is_promotable() {
             programs.environment.insert(ALONE.to_owned(), "1".to_owned());
         }
@@ -109,7 +110,7 @@ impl Agents {
         self.set_up.write(&order.group, &order.resource, order.epoch, undo).map_err(record_error)
     }
 
-    /// Nothing of it is left.
+    /// Kills the resource's remaining processes and removes its record.
     async fn forget(&self, group: &GroupName, resource: &ResourceName) -> Result<(), AgentError> {
         self.launcher.clean(group, resource).await.map_err(failed)?;
         self.set_up.remove(group, resource).map_err(record_error)
@@ -126,19 +127,21 @@ impl Agents {
             Err(error) => Some(failed(error)),
         };
         if let Some(error) = complaint {
-            // A stop that has failed, for whatever reason, is no end.
+            // After any failed stop, verify that the resource is down.
             let says = match self.state(order).await {
                 Ok(Is::Down) => None,
-                // What is left of them is killed, as other programs are that do not stop.
+                // Its remaining processes are killed, like any program that does not stop.
                 _ if order.kind.has_only_programs() => None,
-                Ok(Is::Up) => Some("that it runs".to_owned()),
+                Ok(Is::Up) => Some("running".to_owned()),
                 Ok(Is::Unfit(why) | Is::Broken(why)) => Some(why),
                 Err(error) => Some(error.to_string()),
             };
             if let Some(says) = says {
-                return Err(AgentError::Failed(format!("its monitor says after its stop: {says}; {error}")));
+                return Err(AgentError::Failed(format!(
+                    "after the stop, its monitor reports: {says}; {error}"
+                )));
             }
-            remarks.push(format!("it does not run, though its stop failed: {error}"));
+            remarks.push(format!("it is not running, although its stop failed: {error}"));
         }
         self.forget(&order.group, &order.resource).await
     }
@@ -153,11 +156,11 @@ impl Agent for Agents {
     ) -> Result<Option<oneshot::Receiver<String>>, AgentError> {
         match self.state(order).await? {
             Is::Up => return self.record(order).map(|()| None),
-            // An earlier start may have come half way.
+            // An earlier start may have half completed.
             Is::Broken(_) => {
                 self.record(order)?;
                 self.end(order, remarks).await?;
-                // Its agent would refuse the start as well, and say less.
+                // The start would fail too, with a less useful message.
                 if order.kind.has_only_programs()
                     && let Is::Broken(why) = self.state(order).await?
                 {
@@ -178,12 +181,12 @@ impl Agent for Agents {
             Err(error) => error,
         };
         if let Some(refused) = refused(&error) {
-            // It has refused before it did anything.
+            // The agent refused before it changed anything.
             self.forget(&order.group, &order.resource).await?;
             return Err(refused);
         }
         if let Err(error) = self.end(order, remarks).await {
-            tracing::warn!(resource = %order.resource, %error, "what did not start may have been set up in part");
+            tracing::warn!(resource = %order.resource, %error, "the failed start may have left partial state");
         }
         Err(failed(error))
     }
@@ -204,7 +207,7 @@ impl Agent for Agents {
         Ok(Probe::Running(Some(ended)))
     }
 
-    /// What it was started with is recorded, for its stop.
+    /// Also updates the recorded parameters, which the stop uses.
     async fn reload(&self, order: &ResourceOrder) -> Result<Reload, AgentError> {
         let record = self.set_up.read(&order.group, &order.resource).map_err(record_error)?;
         let Some(record) = record else { return Ok(Reload::NotTaken) };
@@ -263,14 +266,14 @@ fn program<'a>(order: &'a ResourceOrder, config: &'a ExecConfig) -> Program<'a> 
     }
 }
 
-/// The parameters of an agent that two of its environments have otherwise.
+/// The agent parameters that differ between two environments.
 fn changed(before: &BTreeMap<String, String>, after: &BTreeMap<String, String>) -> BTreeSet<String> {
     let names = before.keys().chain(after.keys()).filter(|name| before.get(*name) != after.get(*name));
     let parameters = names.filter_map(|name| name.strip_prefix("OCF_RESKEY_"));
     parameters.filter(|name| !name.starts_with("CRM_meta_")).map(str::to_owned).collect()
 }
 
-/// Why no further try can help, here or anywhere.
+/// Classifies a start error that no retry can fix, here or anywhere.
 fn refused(error: &ExecError) -> Option<AgentError> {
     let code = match error {
         ExecError::Missing { .. } | ExecError::NotExecutable { .. } => {

@@ -1,6 +1,6 @@
-//! The promoted role of an agent's instance here: `promote` starts it, `demote` ends it.
+//! The promoted role of a local OCF instance as a resource: start means `promote`, and stop means `demote`.
 //!
-//! The instance is a resource of its own, and what the guard stops at a lease's end: with it the role is gone too.
+//! The instance is a separate resource. The guard stops it at lease expiry, which also ends the role.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ use tokio::sync::oneshot;
 
 use super::{Agent, Name, instance::Instances, not_mine, record_error};
 
-/// How long an agent may take to demote what no configuration speaks of any more.
+/// Timeout for demoting a resource that is no longer configured.
 const DEMOTE_WITHIN: Duration = Duration::from_secs(120);
 
 /// The instances that are promoted on this server.
@@ -52,12 +52,12 @@ impl Promotions {
         self.promoted.remove(group, resource).map_err(record_error)
     }
 
-    /// Demotes; one that does not let go is ended with its instance, which its own group starts again.
+    /// Demotes the instance, or stops it if that fails. Its own group then restarts it.
     async fn demote(&self, undo: &Undo, limit: Duration) -> Result<Option<String>, AgentError> {
         match self.ask_to_demote(undo, limit).await {
             Err(error) if undo.only_programs => {
                 self.instances.end(&undo.environment).await?;
-                Ok(Some(format!("its instance was killed, since it was not demoted: {error}")))
+                Ok(Some(format!("its instance was killed because the demotion failed: {error}")))
             }
             demoted => demoted,
         }
@@ -84,7 +84,7 @@ impl Promotions {
         };
         let (stopped, complaint) = self.instances.act(&action("stop"), limit, environment).await?;
         if stopped == OcfCode::Ok && !still().await? {
-            return Ok(Some(format!("its instance was ended, since it was not demoted: {why}")));
+            return Ok(Some(format!("its instance was stopped because the demotion failed: {why}")));
         }
         Err(AgentError::Failed(format!("{why}; {complaint}")))
     }

@@ -1,4 +1,5 @@
-//! Routes that leave from a floating address. They go with it, so nothing of them is recorded.
+//! The agent for routes whose source is a floating address. They disappear with the address, so they need no
+//! record.
 
 use std::time::Duration;
 
@@ -13,19 +14,17 @@ use tokio::{sync::oneshot, time::timeout};
 
 use super::{Agent, Name, floating_ip::failed, not_mine};
 
-/// Changes of routes alone are not followed.
+/// Polling interval, because route changes alone trigger no notification.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// The routes of this server.
 pub(super) struct Routes(Network);
 
 impl Routes {
-    /// Looks when the machine's network changes.
     pub(super) fn new(network: Network) -> Self {
         Self(network)
     }
 
-    /// Tells when it is gone, whoever took it away.
+    /// Resolves when the route disappears.
     fn watch(&self, route: Route) -> oneshot::Receiver<String> {
         let (mut tell, lost) = oneshot::channel();
         let mut network = self.0.clone();
@@ -34,13 +33,13 @@ impl Routes {
                 loop {
                     let _looked_at_in_any_case = timeout(LOOK_EVERY, network.changed()).await;
                     if matches!(route.is_present(), Ok(false)) {
-                        return "somebody has taken the route away".to_owned();
+                        return "the route was removed".to_owned();
                     }
                 }
             };
             tokio::select! {
                 what = gone => drop(tell.send(what)),
-                () = tell.closed() => {} // nobody wants to know any more
+                () = tell.closed() => {} // the receiver is gone
             }
         });
         lost
@@ -49,7 +48,7 @@ impl Routes {
 
 #[async_trait]
 impl Agent for Routes {
-    /// Waits for its address, which starts beside it.
+    /// Waits for the source address, which starts concurrently.
     async fn start(
         &self,
         order: &ResourceOrder,

@@ -1,5 +1,5 @@
-//! Action scripts: as programs, with what their contract has besides `start` and `stop`. `abort` is called when
-//! one of these takes too long, and `clean` when one has failed: what it leaves is forced to end.
+//! The agent for action scripts. They run like programs, with two more actions: `abort` is called when a
+//! start or stop times out, and `clean` forces the resource down after one has failed.
 
 use std::{path::PathBuf, pin::pin, time::Duration};
 
@@ -22,12 +22,11 @@ use super::{
     not_mine,
 };
 
-/// The launcher kills what takes too long, but only after `abort` had its turn.
+/// Added to the launcher's timeout, so that `abort` runs before the launcher kills the script.
 const AFTER_ABORT: Duration = Duration::from_secs(5);
-/// The exit codes of a check that say that something runs.
+/// The exit codes of `check` that mean running.
 const RUNS: [i32; 2] = [0, 4];
 
-/// The action scripts of this server.
 #[derive(Debug)]
 pub(super) struct ActionScripts {
     launcher: Launcher,
@@ -39,7 +38,7 @@ impl ActionScripts {
         Self { launcher, base: layout.data_dir().to_owned() }
     }
 
-    /// One of the script's short actions.
+    /// Runs one of the script's short actions.
     async fn call(&self, order: &ResourceOrder, word: &str) -> Result<Seen, ExecError> {
         let ResourceKind::Typed(typed) = &order.kind else {
             return Err(ExecError::Missing { path: PathBuf::new() });
@@ -51,7 +50,7 @@ impl ActionScripts {
         run_look(look, &self.base, ()).await
     }
 
-    /// What the script does, for as long as it may; then `abort` is called, and all of it killed.
+    /// Runs `work` with a timeout. On expiry, calls `abort` and kills all of the script's processes.
     async fn in_time<T>(
         &self,
         order: &ResourceOrder,
@@ -64,14 +63,14 @@ impl ActionScripts {
                 return done.map_err(failed);
             }
             if let Err(error) = self.call(order, "abort").await {
-                tracing::warn!(resource = %order.resource, %error, "its abort has failed");
+                tracing::warn!(resource = %order.resource, %error, "the abort action failed");
             }
         }
         self.launcher.clean(&order.group, &order.resource).await.map_err(failed)?;
         Err(AgentError::Timeout { what: format!("TSK-1304: {what} of {}", order.resource), limit })
     }
 
-    /// Whether `clean` has ended what is left.
+    /// Runs `clean` and verifies that the resource is down.
     async fn cleaned(&self, order: &ResourceOrder) -> Result<(), String> {
         let said = |action: &str, seen: &Seen| format!("{action} ended with exit code {}", seen.code);
         match self.call(order, "clean").await {
@@ -104,7 +103,7 @@ impl Agent for ActionScripts {
             }
             Err(error) => {
                 if let Err(why) = self.cleaned(order).await {
-                    tracing::warn!(resource = %order.resource, why, "what did not start may be left in part");
+                    tracing::warn!(resource = %order.resource, why, "the failed start may have left partial state");
                 }
                 Err(error)
             }
@@ -121,7 +120,7 @@ impl Agent for ActionScripts {
             Err(error) => error,
         };
         match self.cleaned(order).await {
-            Ok(()) => remarks.push(format!("its clean has ended it: {complaint}")),
+            Ok(()) => remarks.push(format!("stopped by its clean action: {complaint}")),
             Err(why) => return Err(AgentError::Failed(format!("{complaint}; {why}"))),
         }
         self.launcher.clean(&order.group, &order.resource).await.map_err(failed)
@@ -132,7 +131,7 @@ impl Agent for ActionScripts {
         self.launcher.probe(program(order, &config)).map(found).map_err(failed)
     }
 
-    /// The launcher's records are those of all programs.
+    /// Scripts are in the launcher's records, which the `exec` agent lists.
     async fn running(&self) -> Result<Vec<Name>, AgentError> {
         Ok(Vec::new())
     }
@@ -149,12 +148,12 @@ fn script(order: &ResourceOrder) -> Option<&TypedConfig> {
     }
 }
 
-/// How long `abort` and `clean` may take.
+/// The timeout of `abort` and `clean`.
 fn limit_of(order: &ResourceOrder) -> Duration {
     script(order).map_or(Duration::ZERO, |typed| typed.time("clean_timeout"))
 }
 
-/// The script as a program, and how long the call may take.
+/// The script as a program, and the call's timeout.
 fn programs(order: &ResourceOrder, call: Call) -> Result<(ExecConfig, Duration), AgentError> {
     script(order).ok_or_else(|| not_mine(order))?;
     let config = order.kind.programs(&order.resource, call).ok_or_else(|| not_mine(order))?.into_owned();

@@ -1,8 +1,7 @@
-//! Services that systemd runs for the cluster: started and stopped by it, ended by the guard without it.
+//! The agent for systemd services. systemd starts and stops them, and the guard can kill them without it.
 //!
-//! A record says which unit it is and where its processes are, before systemd is asked to start it. While it is
-//! the cluster's, a drop-in keeps systemd from starting it again by itself. A service outlives the node, and is
-//! adopted by the next one.
+//! The unit and its cgroup are recorded before the start. While the cluster manages a unit, a drop-in keeps
+//! systemd from restarting it. A service outlives the node and is adopted by the next one.
 
 mod bus;
 mod connection;
@@ -43,28 +42,27 @@ use self::{
 use super::{Agent, Name, not_mine, record_error};
 use crate::edge::system::mounted::failed;
 
-/// Where systemd keeps units of this boot.
+/// systemd's runtime unit directory.
 const UNITS: &str = "/run/systemd/system";
-/// Where the system's bus listens.
+/// The system bus.
 const BUS: &str = "/run/dbus/system_bus_socket";
-/// An answer that takes longer does not come.
+/// Timeout of a D-Bus call.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(60);
-/// A look at what is configured may take so long.
+/// Timeout for validating a configured unit.
 const CHECK_WITHIN: Duration = Duration::from_secs(5);
-/// A service that no configuration speaks of any more may take so long to stop.
+/// Timeout for stopping a service that is no longer configured.
 const CLEAN_WITHIN: Duration = Duration::from_secs(60);
-/// What a start that failed has to undo gets so much time at least.
+/// Time allowed for undoing a failed start.
 const UNDO_WITHIN: Duration = Duration::from_secs(10);
-/// After SIGKILL only what waits for a disk is still there.
+/// The wait after SIGKILL, which only processes blocked on I/O survive.
 const KILL_PATIENCE: Duration = Duration::from_secs(5);
 
-/// The services of this server.
 #[derive(Debug)]
 pub(super) struct Services {
     records: Records<HeldUnit>,
     drop_ins: DropIns,
     bus: Arc<Bus>,
-    /// Who waits for the end of each.
+    /// The exit watch of each service.
     watches: Mutex<BTreeMap<Name, AbortHandle>>,
 }
 
@@ -79,7 +77,7 @@ impl Services {
         Self { records, drop_ins, bus: Arc::new(bus), watches: Mutex::default() }
     }
 
-    /// Whether there is a systemd that could run anything, and somebody who could end it.
+    /// Checks that systemd is running and that the guard can kill its units.
     fn usable(&self) -> Result<(), String> {
         if !self.drop_ins.systemd_runs() {
             return Err(format!(
@@ -88,7 +86,7 @@ impl Services {
             ));
         }
         if !guard::ends_units() {
-            return Err("TSK-1341: the guard is of an earlier version and could not end what systemd runs; \
+            return Err("TSK-1341: the guard is an older version that cannot stop systemd units; \
                         restart Tasuki on this server"
                 .to_owned());
         }
@@ -100,7 +98,7 @@ impl Services {
         Ok(record.map(|record| record.content))
     }
 
-    /// Resolves when it has ended, though nobody here stopped it.
+    /// Resolves when the unit stops outside the cluster's control.
     fn watch(&self, order: &ResourceOrder, unit: String) -> oneshot::Receiver<String> {
         let (tell, ended) = oneshot::channel();
         let bus = self.bus.clone();
@@ -122,13 +120,13 @@ impl Services {
         before.iter().for_each(AbortHandle::abort);
     }
 
-    /// Has systemd know what holds for a unit of the cluster.
+    /// Writes the unit's drop-in, and reloads systemd if necessary.
     async fn tell(&self, unit: &str, at_shutdown: AtShutdown) -> Result<(), AgentError> {
         let changed = self.drop_ins.write(unit, at_shutdown).map_err(|error| {
             failed("TSK-1341", format!("{} cannot be written: {error}", self.drop_ins.path(unit).display()))
         })?;
         let path = self.drop_ins.path(unit).display().to_string();
-        // A node before this one may have written it, and not come further.
+        // An earlier node may have written the drop-in without reloading.
         let holds = |seen: Seen| !seen.is_stale && seen.drop_ins.contains(&path);
         if changed || !holds(self.bus.look(unit).await.map_err(unasked)?) {
             self.bus.reload().await.map_err(unasked)?;
@@ -140,7 +138,7 @@ impl Services {
         let unit = &seen.unit.id;
         let root = self.bus.control_group().await.map_err(unasked)?;
         let place = UnitGroup::of(&root, &seen.slice, unit).ok_or_else(|| {
-            let why = "it needs control groups of version 2, by which the guard could end what systemd runs";
+            let why = "cgroup v2 is required, so that the guard can stop systemd units";
             failed("TSK-1341", why)
         })?;
         let held = HeldUnit { unit: unit.clone(), group: place };
@@ -157,23 +155,21 @@ impl Services {
             let why = match result.as_str() {
                 "dependency" => "a unit that it needs did not start".to_owned(),
                 "timeout" => "it was not ready within its TimeoutStartSec".to_owned(),
-                "skipped" => "a Condition of its unit does not hold here".to_owned(),
-                "assert" => {
-                    "an Assert of its unit does not hold here, or the lease has just ended".to_owned()
-                }
+                "skipped" => "a Condition of its unit is not met here".to_owned(),
+                "assert" => "an Assert of its unit failed here, or the lease has just expired".to_owned(),
                 _ => now.ended,
             };
             let told = format!("{unit} did not start: {why}; see `journalctl -u {unit}`");
             return Err(failed("TSK-1343", told));
         }
-        // Where systemd has put it somewhere else than it puts units, the guard has to know.
+        // The guard needs the actual cgroup if it differs from the predicted one.
         match UnitGroup::at(&now.control_group).filter(|_| !now.control_group.is_empty()) {
             Some(group) if group != held.group => record(HeldUnit { group, ..held }),
             _ => Ok(()),
         }
     }
 
-    /// Stops it by what its record says, and has systemd forget that it was the cluster's.
+    /// Stops the recorded unit and removes its drop-in.
     async fn let_go(
         &self,
         group: &GroupName,
@@ -187,7 +183,7 @@ impl Services {
         let trouble = match timeout_at(until, self.stop_unit(&held)).await {
             Ok(Ok(())) => None,
             Ok(Err(error)) => Some(error.to_string()),
-            Err(_) => Some("it has not stopped in time".to_owned()),
+            Err(_) => Some("it did not stop in time".to_owned()),
         };
         let left = held.group.members().map_err(record_error)?;
         if !left.is_empty() {
@@ -195,17 +191,18 @@ impl Services {
             let killed = spawn_blocking(move || UnitGroup::end_all(&groups, clock::now() + KILL_PATIENCE));
             let killed = killed.await.map_err(|error| failed("TSK-1344", error))?;
             killed.map_err(|error| failed("TSK-1344", format!("{unit}: {error}")))?;
-            let why = trouble.as_deref().unwrap_or("systemd had left them");
+            let why = trouble.as_deref().unwrap_or("systemd left them running");
             remarks.push(format!("{} processes of {unit} were killed: {why}", left.len()));
         } else if let Some(why) = trouble {
-            // Nothing runs, but a unit may be up without a process.
+            // A unit can be active without any process.
             let now = self.bus.look(unit).await.map_err(|_| failed("TSK-1344", format!("{unit}: {why}")))?;
             if now.unit.activity() == Activity::Running {
                 return Err(failed("TSK-1344", format!("{unit} is still active: {why}")));
             }
         }
         if let Err(error) = self.forget(unit).await {
-            remarks.push(format!("systemd may still go by {}: {error}", self.drop_ins.path(unit).display()));
+            remarks
+                .push(format!("systemd may still be using {}: {error}", self.drop_ins.path(unit).display()));
         }
         self.records.remove(group, resource).map_err(record_error)
     }
@@ -219,7 +216,7 @@ impl Services {
         self.tell(unit, AtShutdown::Goes).await?;
         match self.bus.job(Verb::Stop, unit).await {
             Ok(_) => Ok(()),
-            // Its files are gone, and it with them.
+            // The unit's files were removed, and the unit with them.
             Err(BusError::Refused { name, .. }) if name.ends_with(".NoSuchUnit") => Ok(()),
             Err(error) => Err(unasked(error)),
         }
@@ -273,7 +270,7 @@ impl Agent for Services {
         if let Err(error) = up {
             let until = Instant::now() + UNDO_WITHIN;
             if let Err(error) = self.let_go(&order.group, &order.resource, until, remarks).await {
-                tracing::warn!(resource = %order.resource, %error, "a service that did not start may run");
+                tracing::warn!(resource = %order.resource, %error, "the service may be running after its failed start");
             }
             return Err(error);
         }
@@ -289,7 +286,7 @@ impl Agent for Services {
         let Some(held) = self.held(&order.group, &order.resource)? else { return Ok(Probe::Stopped) };
         let runs = match self.bus.look(&held.unit).await {
             Ok(seen) => seen.unit.activity() != Activity::Stopped,
-            // Its processes are there, whether systemd answers or not.
+            // Its processes exist, even if systemd does not respond.
             Err(_) if held.group.members().is_ok_and(|all| !all.is_empty()) => true,
             Err(error) => return Err(unasked(error)),
         };
@@ -297,7 +294,7 @@ impl Agent for Services {
     }
 
     async fn running(&self) -> Result<Vec<Name>, AgentError> {
-        // Also what has ended: systemd still takes it for the cluster's.
+        // Includes units that have exited, because their drop-in is still in place.
         let all = self.records.all().map_err(record_error)?;
         Ok(all.into_iter().map(|record| (record.group, record.resource)).collect())
     }
@@ -311,7 +308,7 @@ impl Agent for Services {
             return vec![why];
         }
         let looked = timeout(CHECK_WITHIN, self.look_here(typed)).await;
-        match looked.unwrap_or_else(|_| Err("systemd gives no answer".to_owned())) {
+        match looked.unwrap_or_else(|_| Err("systemd is not responding".to_owned())) {
             Ok(faults) => faults.into_iter().map(|fault| format!("TSK-1342: {fault}")).collect(),
             Err(why) => vec![format!("TSK-1341: {why}")],
         }

@@ -1,5 +1,5 @@
-//! What an operator wants in the archive besides: logs of applications, and what commands print, named in
-//! `/etc/tasuki/collect.toml` of each server.
+//! Adds application logs and command output to a support bundle, as listed in each server's
+//! `/etc/tasuki/collect.toml`.
 
 use std::{
     collections::BTreeMap,
@@ -19,23 +19,22 @@ use tokio::{
 use super::{LOG_WITHIN, PIECE, REPORT_WITHIN, Reader, Taken, named_secrets, start};
 use crate::app::collected::{Found, MISSING};
 
-/// Where it stands.
 pub(super) const PLACE: &str = "/etc/tasuki/collect.toml";
 const MIB: u64 = 1 << 20;
-/// What is packed is unpacked on the way, or its passwords would go along.
+/// Compressed logs are decompressed, so that their passwords can be masked.
 const PACKED: [(&str, &str); 4] = [("gz", "gzip"), ("xz", "xz"), ("bz2", "bzip2"), ("zst", "zstd")];
 
-/// The file.
+/// The content of `collect.toml`.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 struct Chosen {
-    /// Patterns of files.
+    /// Glob patterns.
     files: Vec<String>,
     /// Command lines for `sh`, by name.
     commands: BTreeMap<String, String>,
-    /// The longest part of one file, in MiB: its end.
+    /// Size limit per file in MiB; the end of the file is kept.
     most_mib: u64,
-    /// The same for everything together.
+    /// Total size limit in MiB.
     together_mib: u64,
 }
 
@@ -45,7 +44,7 @@ impl Default for Chosen {
     }
 }
 
-/// What is wrong with the file is an answer too; that there is none is not.
+/// A missing file means an empty configuration; an invalid one is an error.
 fn load(place: &Path) -> Result<Chosen, String> {
     let failed = |why: &dyn std::fmt::Display| format!("{}: {why}", place.display());
     let about = match fs::metadata(place) {
@@ -53,18 +52,16 @@ fn load(place: &Path) -> Result<Chosen, String> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Chosen::default()),
         Err(error) => return Err(failed(&error)),
     };
-    // Its commands run as this process does.
+    // Its commands run with this process's privileges.
     let is_ours = [0, nix::unistd::geteuid().as_raw()].contains(&about.uid());
     if !is_ours || about.mode() & 0o022 != 0 {
-        return Err(failed(
-            &"others may write to it, so nothing of it is done; `chown root` and `chmod 644` it",
-        ));
+        return Err(failed(&"others may write to it, so it is ignored; `chown root` and `chmod 644` it"));
     }
     let text = fs::read_to_string(place).map_err(|error| failed(&error))?;
     toml::from_str(&text).map_err(|error| failed(&error.to_string().trim_end()))
 }
 
-/// How much may follow, and what could not be had.
+/// The remaining size budget, and the items that could not be collected.
 struct Taking<'a> {
     to: &'a Reader,
     most: u64,
@@ -72,7 +69,7 @@ struct Taking<'a> {
     missing: Vec<String>,
 }
 
-/// Reads everything that is named in `place`.
+/// Collects everything listed in the file `place`.
 pub(super) async fn all(place: &Path, since: WallTime, to: &Reader) -> Taken {
     let (chosen, missing) = match load(place) {
         Ok(chosen) => (chosen, Vec::new()),
@@ -93,7 +90,7 @@ pub(super) async fn all(place: &Path, since: WallTime, to: &Reader) -> Taken {
     }
     for (name, line) in &chosen.commands {
         if name.is_empty() || name.contains('/') || name.starts_with('.') {
-            taking.missing.push(format!("{name:?} is no name for what a command prints"));
+            taking.missing.push(format!("{name:?} is not a valid name for a command's output"));
             continue;
         }
         let to = format!("chosen/commands/{name}.txt");
@@ -107,7 +104,7 @@ pub(super) async fn all(place: &Path, since: WallTime, to: &Reader) -> Taken {
 }
 
 impl Taking<'_> {
-    /// Its end, if anything was written to it since then.
+    /// Collects the end of a file, if it was modified since `since`.
     async fn file(&mut self, file: &Path, since: WallTime) -> Taken {
         let shown = file.display().to_string();
         let about = match fs::metadata(file) {
@@ -116,7 +113,7 @@ impl Taking<'_> {
         };
         // A pipe or a device may have no end.
         if !about.is_file() {
-            return self.miss(&shown, &"it is no file");
+            return self.miss(&shown, &"not a regular file");
         }
         let written = u64::try_from(about.mtime()).unwrap_or(0).saturating_add(1).saturating_mul(1000);
         if written < since.0 {
@@ -138,8 +135,7 @@ impl Taking<'_> {
         match opened.await {
             Ok((open, before)) => {
                 if before > 0 {
-                    self.missing
-                        .push(format!("{shown}: only its end is here, {before} bytes before it are not"));
+                    self.missing.push(format!("{shown}: truncated, the first {before} bytes are omitted"));
                 }
                 let read = self.read(&name, open, most, LOG_WITHIN).await?;
                 read.map_or_else(|why| self.miss(&shown, &why), |_more| Ok(()))
@@ -148,7 +144,7 @@ impl Taking<'_> {
         }
     }
 
-    /// What a program prints, errors too.
+    /// Collects a program's stdout and stderr.
     async fn command(&mut self, name: &str, shown: &str, words: &[&str], is_log: bool) -> Taken {
         let within = if is_log { LOG_WITHIN } else { REPORT_WITHIN };
         let until = Instant::now() + within;
@@ -159,7 +155,7 @@ impl Taking<'_> {
         let most = self.most.min(self.left);
         match self.read(name, printed, most, within).await? {
             Err(why) => return self.miss(shown, &why),
-            Ok(true) => return self.miss(shown, &format!("what follows its first {most} bytes is not here")),
+            Ok(true) => return self.miss(shown, &format!("truncated after {most} bytes")),
             Ok(false) => {}
         }
         match timeout_at(until, group.wait()).await {
@@ -173,7 +169,8 @@ impl Taking<'_> {
         Ok(())
     }
 
-    /// At most so many bytes, line by line, for the passwords in it: whether there are more, or why the rest is missing.
+    /// Copies up to `most` bytes line by line, masking passwords. Returns whether there is more, or why the
+    /// rest is missing.
     async fn read(
         &mut self,
         name: &str,
@@ -186,7 +183,7 @@ impl Taking<'_> {
         let (mut data, mut left) = (Vec::with_capacity(PIECE), most);
         let ended = loop {
             let mut line = Vec::new();
-            // A line without an end is cut.
+            // An overlong line is split.
             let mut part = (&mut from).take(left.min(PIECE as u64));
             match timeout_at(until, part.read_until(b'\n', &mut line)).await {
                 Ok(Ok(0)) => break Ok(left == 0),
@@ -202,7 +199,7 @@ impl Taking<'_> {
         };
         self.left = self.left.saturating_sub(most - left);
         self.to.send(Found { file: name.to_owned(), data }).await?;
-        // It may have ended just there.
+        // The input may have ended exactly at the limit.
         let more = matches!(ended, Ok(true)) && timeout_at(until, from.fill_buf()).await.is_ok_and(is_some);
         Ok(ended.map(|_| more))
     }
@@ -212,7 +209,7 @@ fn is_some(found: io::Result<&[u8]>) -> bool {
     found.is_ok_and(|found| !found.is_empty())
 }
 
-/// The files that a pattern means, in order: `*` and `?` stand for letters of one name.
+/// Expands a glob pattern, sorted. `*` and `?` match within one path component.
 fn found(pattern: &str) -> Result<Vec<PathBuf>, String> {
     let Some(names) = pattern.strip_prefix('/') else {
         return Err("it has to begin with a /".to_owned());
@@ -220,7 +217,7 @@ fn found(pattern: &str) -> Result<Vec<PathBuf>, String> {
     let mut places = vec![PathBuf::from("/")];
     for name in names.split('/').filter(|name| !name.is_empty()) {
         if matches!(name, "." | ".." | "**") {
-            return Err(format!("{name} means nothing here: name each folder, or write * for it"));
+            return Err(format!("{name} is not supported: name each directory, or use *"));
         }
         let mut next = Vec::new();
         for place in places {
@@ -228,7 +225,7 @@ fn found(pattern: &str) -> Result<Vec<PathBuf>, String> {
                 next.push(place.join(name));
                 continue;
             }
-            // A folder that is not there has no files.
+            // A missing directory matches nothing.
             let mut there: Vec<_> = fs::read_dir(&place).into_iter().flatten().flatten().collect();
             there.retain(|entry| {
                 let entry = entry.file_name();
@@ -263,7 +260,7 @@ mod tests {
 
     use super::*;
 
-    /// All files, as they come out.
+    /// All collected files.
     async fn taken(place: &Path, since: WallTime) -> BTreeMap<String, String> {
         let (to, mut pieces) = mpsc::channel(2);
         let (place, mut files) = (place.to_owned(), BTreeMap::<String, String>::new());
@@ -299,12 +296,12 @@ mod tests {
         assert_eq!(files["chosen/commands/endless.txt"].len(), 1 << 20);
         let missing = &files[MISSING];
         for line in [
-            "/b.log: only its end is here, 2097160 bytes before it are not",
+            "/b.log: truncated, the first 2097160 bytes are omitted",
             "/none/*.log: there is no such file",
-            "/app: it is no file",
+            "/app: not a regular file",
             "app/*: it has to begin with a /",
             "sessions: exit status: 3",
-            "endless: what follows its first 1048576 bytes is not here",
+            "endless: truncated after 1048576 bytes",
         ] {
             assert!(missing.contains(line), "{line}: {missing}");
         }

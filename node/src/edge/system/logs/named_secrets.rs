@@ -1,8 +1,9 @@
-//! Passwords in logs of other programs: nobody knows them here, but their names stand before them.
+//! Masks passwords in other programs' logs. Their values are unknown here, so they are found by the preceding
+//! key.
 
 use tasuki_core::config::{HIDDEN, is_secret};
 
-/// The same line without what follows a secret's name, as in `password=…`, `"token": "…"` or `postgres://mei:…@db`.
+/// Masks the secrets in a line, as in `password=…`, `"token": "…"` or `postgres://mei:…@db`.
 pub(super) fn masked(line: &[u8]) -> Vec<u8> {
     let (mut out, mut at) = (Vec::with_capacity(line.len()), 0);
     while at < line.len() {
@@ -23,7 +24,7 @@ pub(super) fn masked(line: &[u8]) -> Vec<u8> {
     out
 }
 
-/// The word at the end of `text`, without quotation marks and blanks behind it.
+/// The last word of `text`, ignoring trailing quotation marks and spaces.
 fn name_before(text: &[u8]) -> String {
     let is_of_name = |byte: &u8| byte.is_ascii_alphanumeric() || b"_-".contains(byte);
     let end = text.iter().rposition(is_of_name).map_or(0, |last| last + 1);
@@ -34,7 +35,7 @@ fn name_before(text: &[u8]) -> String {
     String::from_utf8_lossy(&text[begin..end]).into_owned()
 }
 
-/// How much stands before a value, and how long it is.
+/// The offset and length of a value.
 fn value(text: &[u8]) -> Option<(usize, usize)> {
     let blanks = text.iter().take_while(|byte| **byte == b' ').count();
     let (before, end): (usize, &[u8]) = match text.get(blanks)? {
@@ -46,7 +47,7 @@ fn value(text: &[u8]) -> Option<(usize, usize)> {
     (length > 0).then_some((before, length))
 }
 
-/// The password of `mei:hunter2@db`.
+/// The offset and length of the password in `mei:hunter2@db`.
 fn in_address(text: &[u8]) -> Option<(usize, usize)> {
     let end = text.iter().position(|byte| b"/ \"'\t\r\n".contains(byte)).unwrap_or(text.len());
     let at = text[..end].iter().rposition(|byte| *byte == b'@')?;

@@ -1,8 +1,7 @@
-//! Which files have something in some places of a disk: on ext2, ext3 and ext4, by their own tools.
+//! Maps byte ranges of a disk to file names on ext2, ext3 and ext4, using e2fsprogs.
 //!
-//! The disk itself is only read. Its journal may hold what its tables do not say yet, so the tables and
-//! the journal are copied (`e2image`), the journal is played back in that copy, and there the files are
-//! looked for.
+//! The disk is only read. Its journal may be ahead of its metadata, so both are copied with `e2image`, and
+//! the journal is replayed in the copy before the lookup.
 
 use std::{
     collections::BTreeSet,
@@ -20,30 +19,30 @@ use tokio::{process::Command, task::spawn_blocking, time::timeout};
 
 use crate::app::mirrors::{FileFinder, FilesFound, Look};
 
-/// All of it takes at most so long.
+/// Overall timeout.
 const LIMIT: Duration = Duration::from_secs(60);
-/// Writing out what a mounted file system keeps back may have to wait for the other copy.
+/// Timeout for syncing a mounted file system, which may wait for the other replica.
 const SYNC: Duration = Duration::from_secs(5);
-/// So many blocks are looked up; of more, some at equal distances.
+/// Maximum blocks looked up; more are sampled at equal intervals.
 const BLOCKS: u64 = 2000;
-/// So many bytes are read to see what is empty.
+/// Maximum bytes read to skip empty blocks.
 const READ: u64 = 1 << 30;
-/// So many files are named.
+/// Maximum files listed.
 const FILES: usize = 1000;
-/// The journal's inode, and the first that is a file of somebody's.
+/// The journal's inode, and the first inode that is not reserved.
 const JOURNAL: u64 = 8;
 const FIRST: u64 = 11;
-/// Each look has a copy of its own.
+/// Numbers the metadata images, one per lookup.
 static LOOKS: AtomicU64 = AtomicU64::new(0);
 
-/// Finds files by the tools of ext4.
+/// Finds files with e2fsprogs.
 pub struct ExtFiles;
 
 #[async_trait]
 impl FileFinder for ExtFiles {
     async fn find(&self, look: Look, scratch: &Path) -> FilesFound {
         if !["ext2", "ext3", "ext4"].contains(&look.filesystem.as_str()) {
-            let note = format!("files are named on ext2, ext3 and ext4, not on {}", look.filesystem);
+            let note = format!("files can be listed on ext2, ext3 and ext4, not on {}", look.filesystem);
             return FilesFound { note, ..FilesFound::default() };
         }
         let looked = timeout(LIMIT, found(&look, scratch)).await;
@@ -53,7 +52,7 @@ impl FileFinder for ExtFiles {
     }
 }
 
-/// A copy of the tables, removed when nobody looks at it any more.
+/// A metadata image, removed on drop.
 struct Tables(PathBuf);
 
 impl Drop for Tables {
@@ -70,7 +69,7 @@ async fn found(look: &Look, scratch: &Path) -> Result<FilesFound, String> {
                 rustix::fs::syncfs(&folder).map_err(io::Error::from)
             })
         });
-        // Without it the newest files are missing, and nothing else.
+        // If the sync fails, only the newest files are missing.
         let _or_not = timeout(SYNC, synced).await;
     }
     let number = LOOKS.fetch_add(1, Ordering::Relaxed);
@@ -78,7 +77,7 @@ async fn found(look: &Look, scratch: &Path) -> Result<FilesFound, String> {
     let made = DirBuilder::new().recursive(true).mode(0o700).create(scratch);
     made.map_err(|error| format!("{}: {error}", scratch.display()))?;
     run("e2image", &["-r".as_ref(), look.data.as_os_str(), tables.0.as_os_str()]).await?;
-    // It says 1 when it has played something back.
+    // e2fsck exits with 1 after replaying a journal.
     let play = ["-E".as_ref(), "journal_only".as_ref(), "-y".as_ref(), tables.0.as_os_str()];
     let _or_there_was_none = run("e2fsck", &play).await;
     let size = block_size(&tables.0).map_err(|error| format!("its superblock: {error}"))?;
@@ -105,7 +104,7 @@ async fn found(look: &Look, scratch: &Path) -> Result<FilesFound, String> {
     };
     let mut notes = Vec::new();
     if every > 1 {
-        notes.push(format!("one block of {every} was looked at"));
+        notes.push(format!("one block in {every} was sampled"));
     }
     if files.len() > FILES {
         notes.push(format!("{} files in all", files.len()));
@@ -116,8 +115,8 @@ async fn found(look: &Look, scratch: &Path) -> Result<FilesFound, String> {
     Ok(FilesFound { files: names_in(&names), note: notes.join("; ") })
 }
 
-/// The blocks to look up, and of how many one is. What is empty belongs to no file: after a crash
-/// everything that was in use counts as different, which is much more than what is.
+/// The blocks to look up, and the sampling interval. Empty blocks are skipped: after a crash, all recently
+/// active regions count as different, far more than actually differ.
 fn blocks_of(places: &[(u64, u64)], size: u64, is_filled: impl FnMut(&u64) -> bool) -> (Vec<u64>, u64) {
     let runs = places.iter().map(|(offset, length)| (offset / size, (offset + length).div_ceil(size)));
     let all = runs.clone().map(|(first, end)| end - first).sum::<u64>();
@@ -139,15 +138,15 @@ fn block_size(image: &Path) -> io::Result<u64> {
     File::open(image)?.read_exact_at(&mut bytes, 1024 + 24)?;
     let log = u32::from_le_bytes(bytes);
     let size = 1024_u64.checked_shl(log).filter(|size| (1024..=65536).contains(size));
-    size.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "it is none"))
+    size.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "invalid block size"))
 }
 
-/// `icheck` prints a block and its inode a line, or that there is none.
+/// `icheck` prints one line per block, with its inode if it has one.
 fn inodes_in(answer: &str) -> BTreeSet<u64> {
     answer.lines().filter_map(|line| line.split_once('\t')?.1.trim().parse().ok()).collect()
 }
 
-/// `ncheck` prints an inode and its name a line; one with several names has several lines.
+/// `ncheck` prints one line per inode and name.
 fn names_in(answer: &str) -> Vec<String> {
     let lines = answer.lines().filter_map(|line| line.split_once('\t'));
     let names = lines.filter(|(inode, _)| inode.trim().parse::<u64>().is_ok());

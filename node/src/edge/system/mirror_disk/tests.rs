@@ -1,4 +1,4 @@
-//! A loop device in the place of a mirrored one: what the file system needs is the same.
+//! Tests of the mirrored disk agent, with a loop device instead of the mirror.
 #![allow(clippy::unwrap_used)]
 
 use std::{

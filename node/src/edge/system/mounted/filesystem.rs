@@ -1,4 +1,4 @@
-//! File systems on a disk: what is there, making one, checking one.
+//! Detects, creates and checks file systems.
 
 use std::{
     fs::{self, File},
@@ -13,11 +13,11 @@ use std::{
 use tasuki_storage::volume::{Area, Content};
 use tokio::process::Command;
 
-/// More of what a program prints is not shown.
+/// Maximum characters of a program's output that are shown.
 const SHOWN: usize = 600;
 
-/// What a device or file holds, where that is known to be something. A file that is not there yet holds
-/// nothing. It is only read, whoever has it open.
+/// The recognised content of a device or file; `None` also for a missing file. It only reads, even if another
+/// process has the device open.
 pub fn found(path: &Path) -> io::Result<Option<Content>> {
     match File::open(path) {
         Ok(file) => Content::of(&Reading::of(file, path)?),
@@ -26,7 +26,7 @@ pub fn found(path: &Path) -> io::Result<Option<Content>> {
     }
 }
 
-/// An area that is only looked at.
+/// A read-only area.
 #[derive(Debug)]
 struct Reading {
     file: File,
@@ -36,13 +36,13 @@ struct Reading {
 
 impl Reading {
     fn of(mut file: File, path: &Path) -> io::Result<Self> {
-        // The length of a device is that of its end.
+        // A device's size is found by seeking to its end.
         let size = io::Seek::seek(&mut file, io::SeekFrom::End(0))?;
         Ok(Self { file, path: path.to_owned(), size })
     }
 
     fn never() -> io::Error {
-        io::Error::new(io::ErrorKind::PermissionDenied, "it is only looked at")
+        io::Error::new(io::ErrorKind::PermissionDenied, "opened read-only")
     }
 }
 
@@ -80,13 +80,12 @@ impl Area for Reading {
     }
 }
 
-/// Why a file system that was made elsewhere does not fit on this device: it is read and written in smaller blocks
-/// than the device takes.
+/// An error message if the file system's blocks are smaller than the device's logical block size.
 pub fn too_fine(device: &Path) -> Option<String> {
     let file = File::open(device).ok()?;
     let meta = file.metadata().ok().filter(|meta| meta.file_type().is_block_device())?;
     let (major, minor) = (nix::sys::stat::major(meta.st_rdev()), nix::sys::stat::minor(meta.st_rdev()));
-    // That of a partition is its disk's.
+    // A partition has its disk's block size.
     let size = ["queue", "../queue"].iter().find_map(|queue| {
         fs::read_to_string(format!("/sys/dev/block/{major}:{minor}/{queue}/logical_block_size")).ok()
     });
@@ -94,12 +93,11 @@ pub fn too_fine(device: &Path) -> Option<String> {
     let mut first = [0; 1088];
     file.read_exact_at(&mut first, 0).ok()?;
     let (blocks, remedy) = smallest_block(&first)?;
-    let takes =
-        format!("its file system has blocks of {blocks} bytes, and this disk takes none below {least}");
+    let takes = format!("its file system has blocks of {blocks} bytes, but this disk needs at least {least}");
     (blocks < least).then(|| format!("{takes}: make it with `{remedy}{least}`"))
 }
 
-/// The smallest blocks in which a file system is read, by its first bytes, and how others are had.
+/// The file system's smallest I/O unit, from its superblock, and the `mkfs` option that sets it.
 fn smallest_block(first: &[u8; 1088]) -> Option<(u32, &'static str)> {
     if first[1080..1082] == *b"\x53\xef" {
         let doubled = u32::from_le_bytes([first[1048], first[1049], first[1050], first[1051]]);
@@ -109,7 +107,7 @@ fn smallest_block(first: &[u8; 1088]) -> Option<(u32, &'static str)> {
     first.starts_with(b"XFSB").then_some((sector.into(), "mkfs.xfs -s size="))
 }
 
-/// Makes one over whatever is there.
+/// Creates a file system, overwriting any existing one.
 pub async fn make(name: &str, device: &Path) -> Result<(), String> {
     let over: &[&str] = match name {
         "ext2" | "ext3" | "ext4" => &["-q", "-F"],
@@ -121,8 +119,7 @@ pub async fn make(name: &str, device: &Path) -> Result<(), String> {
     if code == 0 { Ok(()) } else { Err(format!("{program} ended with exit code {code}: {said}")) }
 }
 
-/// Mends what can be mended without a question. Journals of other file systems are replayed at the
-/// mount.
+/// Runs `fsck` with automatic repair. Other file systems replay their journal when mounted.
 pub async fn check(name: &str, device: &Path) -> Result<(), String> {
     let arguments: &[&str] = match name {
         "ext2" | "ext3" | "ext4" => &["-p"],
@@ -132,12 +129,12 @@ pub async fn check(name: &str, device: &Path) -> Result<(), String> {
     let program = format!("fsck.{name}");
     let (code, said) = run(&program, arguments, device).await?;
     tracing::info!(device = %device.display(), %program, code, said, "the file system was checked");
-    // 1: mended. 2: mended, and a mounted one would have to be mounted anew; it is not mounted.
+    // 1: repaired. 2: repaired, and a remount would be needed if it were mounted.
     if code & !3 == 0 { Ok(()) } else { Err(format!("{program} ended with exit code {code}: {said}")) }
 }
 
-/// Runs a program on a device to its end; its exit code and the last of what it printed. It is killed
-/// when nobody waits for it any more.
+/// Runs a program on a device, and returns its exit code and the end of its output. Dropping the future kills
+/// it.
 async fn run(program: &str, arguments: &[&str], device: &Path) -> Result<(i32, String), String> {
     let path = format!("{}:/usr/sbin:/sbin", std::env::var("PATH").unwrap_or_default());
     let output = crate::edge::system::output_of(

@@ -1,5 +1,5 @@
-//! File systems of this server's disks: checked, mounted, and taken off again within a given time, whoever
-//! is still in them. What kind of disk it is, is the matter of its agent.
+//! Checks, mounts and unmounts file systems for the disk agents. An unmount has a deadline, and can kill the
+//! processes that block it.
 
 pub(super) mod filesystem;
 pub(super) mod mounts;
@@ -25,19 +25,18 @@ use tokio::{
 
 use self::{mounts::Mounted, users::User};
 
-/// Between two tries to unmount what is still in use.
+/// Retry interval for a busy unmount.
 const TRY_AGAIN: Duration = Duration::from_millis(200);
-/// Who was told to leave a mount is killed after this, or after half of the time that there is.
+/// A signalled process is killed after this, or after half of the timeout if that is shorter.
 const LEAVE_WITHIN: Duration = Duration::from_secs(5);
 /// An attempt to unmount that had less time than this says nothing about the disk.
 const SLOW_UNMOUNT: Duration = Duration::from_secs(1);
 
-/// What one kind of disks has mounted.
+/// The mounts of one disk agent.
 #[derive(Debug)]
 pub(super) struct Mounts {
     confinement: Confinement,
-    /// Held while a disk is being mounted, which goes on when its start was given up: it is unmounted
-    /// after that, and not before.
+    /// Held during a mount, which continues even if its start is cancelled. An unmount must wait for it.
     mounting: Mutex<BTreeMap<ResourceName, Arc<tokio::sync::Mutex<()>>>>,
 }
 
@@ -51,7 +50,7 @@ impl Mounts {
         all.entry(disk.clone()).or_default().clone()
     }
 
-    /// Mounts a disk; the folder is made when it is missing.
+    /// Mounts a disk, creating the mount point if necessary.
     pub(super) async fn mount(
         &self,
         disk: &ResourceName,
@@ -72,7 +71,7 @@ impl Mounts {
             .map_err(|why| failed("TSK-1813", why))
     }
 
-    /// Waits for a mount that was begun; none is begun while the answer is held.
+    /// Waits for a mount in progress. No new one begins while the guard is held.
     pub(super) async fn settled(
         &self,
         disk: &ResourceName,
@@ -82,13 +81,13 @@ impl Mounts {
         let limit = until.saturating_duration_since(Instant::now());
         let mounting = self.mounting(disk).lock_owned();
         timeout_at(until, mounting).await.map_err(|_| AgentError::Timeout {
-            what: format!("TSK-1814: a mount that was begun at {}", mount.display()),
+            what: format!("TSK-1814: the mount in progress at {}", mount.display()),
             limit,
         })
     }
 
-    /// Takes a mount off. Who is still in it is told, then ended, where `users` says so; what is of its own
-    /// group in any case.
+    /// Unmounts a disk. Processes that still use it are signalled and then killed: all of them if `users`
+    /// says so, and the group's own in any case.
     pub(super) async fn unmount(
         &self,
         group: &GroupName,
@@ -132,7 +131,8 @@ impl Mounts {
                 }
                 Mounted::InUse => {
                     let users: Vec<String> = in_it(mount).await.iter().map(User::to_string).collect();
-                    let users = if users.is_empty() { "somebody".to_owned() } else { users.join(", ") };
+                    let users =
+                        if users.is_empty() { "an unknown process".to_owned() } else { users.join(", ") };
                     return Err(failed("TSK-1814", format!("{} is in use by {users}", mount.display())));
                 }
                 Mounted::Failed(why) => return Err(failed("TSK-1814", why)),
@@ -140,7 +140,7 @@ impl Mounts {
         }
     }
 
-    /// Who of those in the mount is ended: all, or only what is of its own group.
+    /// The processes to kill: all, or only the group's own.
     fn to_be_ended(&self, group: &GroupName, mut all: Vec<User>, users: MountUsers) -> Vec<User> {
         if users == MountUsers::Wait {
             let running = self.confinement.running().unwrap_or_default();
@@ -152,7 +152,7 @@ impl Mounts {
     }
 }
 
-/// Who is in a mount. Looked for elsewhere than on the runtime's threads: that may wait for its disk.
+/// The processes that use a mount. Runs on a blocking thread, because it may wait for the disk.
 async fn in_it(mount: &Path) -> Vec<User> {
     let mount = mount.to_owned();
     tokio::task::spawn_blocking(move || users::of(&mount)).await.unwrap_or_default()

@@ -1,4 +1,4 @@
-//! Mounting, unmounting, and who is in the way.
+//! The mount and unmount system calls, and the mount table.
 
 use std::{
     fs, io,
@@ -13,18 +13,16 @@ use tasuki_volume::device::apart::apart;
 
 use super::filesystem;
 
-/// What an unmount came to.
+/// The result of an unmount.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Mounted {
-    /// It is not mounted (any more).
+    /// Not mounted, or no longer.
     No,
-    /// Somebody uses it.
     InUse,
-    /// The system refused.
     Failed(String),
 }
 
-/// The options that are flags of the system call; the others are the file system's matter.
+/// The options that are flags of the system call; the others go to the file system.
 const FLAGS: [(&str, MsFlags); 12] = [
     ("ro", MsFlags::MS_RDONLY),
     ("nosuid", MsFlags::MS_NOSUID),
@@ -40,7 +38,7 @@ const FLAGS: [(&str, MsFlags); 12] = [
     ("mand", MsFlags::MS_MANDLOCK),
 ];
 
-/// What is on by itself.
+/// Options that are the default.
 const USUAL: [&str; 9] = ["defaults", "rw", "suid", "dev", "exec", "async", "atime", "diratime", "nomand"];
 
 fn flags(options: &[String]) -> (MsFlags, String) {
@@ -56,10 +54,10 @@ fn flags(options: &[String]) -> (MsFlags, String) {
     (flags, data.join(","))
 }
 
-/// Mounts a device; the folder is made when it is missing.
+/// Mounts a device, creating the mount point if necessary.
 pub fn mount(device: &Path, at: &Path, filesystem: &str, options: &[String]) -> Result<(), String> {
     let place = at.display();
-    fs::create_dir_all(at).map_err(|error| format!("the folder {place} cannot be made: {error}"))?;
+    fs::create_dir_all(at).map_err(|error| format!("cannot create the directory {place}: {error}"))?;
     match self::at(at) {
         Ok(None) => {}
         Ok(Some(other)) => return Err(format!("{} is mounted at {place} already", other.display())),
@@ -85,7 +83,7 @@ pub fn mount(device: &Path, at: &Path, filesystem: &str, options: &[String]) -> 
     })
 }
 
-/// Takes off the topmost mount there, if it is of this device.
+/// Unmounts the topmost mount at `at`, if it is of this device.
 pub fn unmount(device: &Path, at: &Path) -> Mounted {
     match self::at(at) {
         Ok(Some(found)) if found == device => {}
@@ -101,26 +99,26 @@ pub fn unmount(device: &Path, at: &Path) -> Mounted {
     }
 }
 
-/// Takes a mount off whose device is dead, whoever still has files open in it: these stay dead.
+/// Lazily unmounts a dead device, even if files on it are open.
 pub fn take_off(device: &Path, at: &Path) -> io::Result<()> {
     while self::at(at)?.as_deref() == Some(device) {
         nix::mount::umount2(at, MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW)?;
-        tracing::info!(mount = %at.display(), "the mount of a device that is gone was taken off");
+        tracing::info!(mount = %at.display(), "detached the mount of a dead device");
     }
     Ok(())
 }
 
-/// What is mounted at a folder, as it was named then; the topmost of several.
+/// The source of the topmost mount at a directory.
 pub fn at(folder: &Path) -> io::Result<Option<PathBuf>> {
     let wanted = fs::canonicalize(folder).unwrap_or_else(|_| folder.to_owned());
     let table = fs::read_to_string("/proc/self/mountinfo")?;
     Ok(table.lines().rev().filter_map(line).find(|(place, _)| *place == wanted).map(|(_, source)| source))
 }
 
-/// Where, and what, of one line of mountinfo.
+/// The mount point and source of one line of mountinfo.
 fn line(line: &str) -> Option<(PathBuf, PathBuf)> {
     let words: Vec<&str> = line.split(' ').collect();
-    // How many fields stand before the dash is not said.
+    // The number of fields before the dash varies.
     let dash = words.iter().position(|word| *word == "-")?;
     Some((unescaped(words.get(4)?).into(), unescaped(words.get(dash + 2)?).into()))
 }

@@ -1,4 +1,5 @@
-//! Who stands in a mount, runs from it, or has a file of it open: in the way when it is taken off.
+//! Finds and signals the processes that block an unmount, through their working directory, executable or open
+//! files.
 
 use std::{
     fmt, fs,
@@ -10,7 +11,7 @@ use std::{
 use rustix::process::{Signal, getppid};
 use tasuki_system::process::{self, ProcessId};
 
-/// A process in a mount.
+/// A process that uses a mount.
 #[derive(Clone, Debug)]
 pub(super) struct User {
     pub(super) process: ProcessId,
@@ -24,17 +25,20 @@ impl fmt::Display for User {
 }
 
 impl User {
-    /// Tells it, on its terminal if it has one, and has it end: a shell by the loss of its terminal.
+    /// Warns the process on its terminal, if any, and signals it to exit. SIGHUP is for shells.
     pub(super) fn ask_to_leave(&self, mount: &Path) {
-        tracing::warn!(user = %self, mount = %mount.display(), "told to end: it keeps a disk from being unmounted");
-        self.tell(&format!("\r\ntasuki: {} leaves this server: {self} is ended\r\n", mount.display()));
+        tracing::warn!(user = %self, mount = %mount.display(), "terminating a process that blocks an unmount");
+        self.tell(&format!(
+            "\r\ntasuki: {} is being unmounted from this server: terminating {self}\r\n",
+            mount.display()
+        ));
         for signal in [Signal::HUP, Signal::TERM, Signal::CONT] {
             self.process.signal(signal);
         }
     }
 
     pub(super) fn kill(&self) {
-        tracing::warn!(user = %self, "killed: it keeps a disk from being unmounted");
+        tracing::warn!(user = %self, "killing a process that blocks an unmount");
         self.process.signal(Signal::KILL);
     }
 
@@ -46,7 +50,7 @@ impl User {
         });
         if is_terminal {
             let mut options = fs::OpenOptions::new();
-            // Neither waited for nor made this process's own.
+            // Do not block, and do not make it the controlling terminal.
             let flags = nix::libc::O_NONBLOCK | nix::libc::O_NOCTTY;
             if let Ok(mut terminal) = options.write(true).custom_flags(flags).open(&terminal) {
                 let _it_may_be_full = terminal.write_all(text.as_bytes());
@@ -55,7 +59,7 @@ impl User {
     }
 }
 
-/// All of them, but this node, its guard, and the first process.
+/// All users of a mount except this node, its guard and PID 1.
 pub(super) fn of(mount: &Path) -> Vec<User> {
     let Ok(device) = fs::metadata(mount).map(|folder| folder.dev()) else { return Vec::new() };
     let guard = getppid().map_or(1, |parent| parent.as_raw_nonzero().get());

@@ -1,43 +1,38 @@
-//! What an agent says of itself: XML, of which only a few elements matter here.
+//! Parses the few elements of an OCF agent's `meta-data` XML that are needed here.
 
 use std::collections::BTreeSet;
 
-/// What an agent says of itself.
+/// An agent's metadata.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Metadata {
-    /// What it does.
+    /// The short description.
     pub about: String,
-    /// What it can be told.
     pub parameters: Vec<Parameter>,
-    /// What it can be asked to do.
     pub actions: BTreeSet<String>,
 }
 
-/// What an agent can be told.
+/// An agent's parameter.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Parameter {
-    /// Its name.
     pub name: String,
-    /// It must be given.
     pub required: bool,
-    /// It can be another one while the resource runs.
+    /// It can be changed while the resource runs.
     pub reloadable: bool,
-    /// What its values are: `string`, `integer`, `boolean`, or a word of the agent's own.
+    /// `string`, `integer`, `boolean`, or a type of the agent's own.
     pub kind: String,
-    /// Its value where none is given.
     pub default: String,
-    /// What it means.
+    /// The short description.
     pub about: String,
 }
 
-/// A part of the text.
+/// An XML token.
 enum Piece<'a> {
     Open { name: &'a str, attributes: &'a str },
     Close(&'a str),
     Text(String),
 }
 
-/// Reads what an agent has printed; `None` when it is not what an agent says of itself.
+/// Parses an agent's output; `None` if it is not valid metadata.
 #[must_use]
 pub fn read(printed: &str) -> Option<Metadata> {
     let mut rest = &printed[printed.find("<resource-agent")?..];
@@ -80,7 +75,7 @@ pub fn read(printed: &str) -> Option<Metadata> {
     None
 }
 
-/// The next piece, and what comes after it; nothing at the end, or where it is no XML any more.
+/// The next token and the remaining text; `None` at the end or on malformed XML.
 fn next(text: &str) -> Option<(Piece<'_>, &str)> {
     let nothing = |after| Some((Piece::Text(String::new()), after));
     if let Some(inside) = text.strip_prefix("<!--") {
@@ -107,7 +102,7 @@ fn next(text: &str) -> Option<(Piece<'_>, &str)> {
     Some((Piece::Open { name, attributes }, after))
 }
 
-/// Where a tag ends; a value in quotes may have a `>`.
+/// The end of a tag; a quoted value may contain `>`.
 fn end_of_tag(text: &str) -> Option<usize> {
     let mut quote = None;
     text.char_indices().find_map(|(at, c)| {

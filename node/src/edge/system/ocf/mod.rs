@@ -1,5 +1,5 @@
-//! Agents of the Open Cluster Framework on this server: what they say of themselves, and of the resources that
-//! are to be theirs.
+//! Queries the OCF agents installed on this server: reads their metadata, validates resources against it, and
+//! sets up their environment.
 
 mod metadata;
 
@@ -25,17 +25,17 @@ use tasuki_system::{
 use self::metadata::{Metadata, Parameter};
 use crate::{app::types::AttributeView, stand_in};
 
-/// What an agent says of itself is not longer, and takes no longer.
+/// Size limit of an agent's output, and the timeout of a query.
 pub(super) const MOST_SAID: usize = 1 << 20;
 const WITHIN: Duration = Duration::from_secs(4);
-/// The variable that names the folder in which agents note that they run.
+/// The variable that names the agents' state directory.
 const NOTES: &str = "HA_RSCTMP";
-/// Where their package has a folder for that, which every user may enter.
+/// The world-accessible state directory of the `resource-agents` package.
 const OPEN: &str = "/run/resource-agents";
-/// The boot that a folder of notes is of.
+/// The file that records the boot id of a state directory.
 const MARK: &str = ".boot";
 
-/// Where agents of this server note that they run, and where they find the commands of a cluster.
+/// The agents' state directory, and the directory of the cluster command shims.
 #[derive(Clone, Debug)]
 pub(super) struct Notes {
     folder: PathBuf,
@@ -46,13 +46,14 @@ pub(super) struct Notes {
 impl Notes {
     pub(super) fn of(layout: &Layout) -> Self {
         let (own, commands) = (layout.run_dir().join("agents"), layout.run_dir().join("agents-commands"));
-        // Some agents leave there what a program of another user is to read. What runs already knows its folder.
+        // Some agents leave files there for programs of other users. An existing directory stays in use,
+        // because running resources know it.
         let stays = own.join(MARK).exists() || is_open(layout.run_dir()) || !Path::new(OPEN).is_dir();
         let folder = if stays { own } else { Path::new(OPEN).join(format!("tasuki-{}", layout.instance())) };
         Self { folder, commands, data: layout.data_dir().to_owned() }
     }
 
-    /// Makes the folder, without what was noted in an earlier boot: nothing of that runs any more.
+    /// Creates the state directory, clearing any state of an earlier boot.
     pub(super) fn begin(&self, boot: &BootId) -> io::Result<()> {
         self.bring_commands()?;
         let mark = self.folder.join(MARK);
@@ -66,7 +67,7 @@ impl Notes {
         fs::write(mark, boot.as_str())
     }
 
-    /// This program, under the names of the commands for which it stands in.
+    /// Links this binary under the names of the commands that it emulates.
     fn bring_commands(&self) -> io::Result<()> {
         fs::create_dir_all(&self.commands)?;
         let program = std::env::current_exe()?;
@@ -83,8 +84,8 @@ impl Notes {
         Ok(())
     }
 
-    /// Tells an agent where these are; other programs are told nothing. Only agents whose instances have roles
-    /// need the cluster.
+    /// Adds these directories to an OCF agent's environment, and leaves other programs' alone. Only
+    /// promotable agents get the shims.
     pub(super) fn tell(&self, environment: &mut BTreeMap<String, String>) {
         if !environment.contains_key("OCF_ROOT") {
             return;
@@ -102,13 +103,13 @@ impl Notes {
     }
 }
 
-/// Whether every user may enter a folder.
+/// Whether every user may enter a directory.
 fn is_open(folder: &Path) -> bool {
     let opens = |folder: &Path| fs::metadata(folder).is_ok_and(|found| found.mode() & 0o001 != 0);
     folder.ancestors().all(opens)
 }
 
-/// Asks an agent's `monitor` or `validate-all`, as `programs` has it.
+/// Runs the agent action in `programs`: its check command, or else its start command.
 pub(super) async fn ask(programs: &ExecConfig, base: &Path) -> Result<Seen, ExecError> {
     let command = programs.check.as_ref().map(|check| (&check.command, check.timeout));
     let (command, limit) = command.unwrap_or((&programs.start, WITHIN));
@@ -123,14 +124,14 @@ pub(super) fn look<'a>(
     Look { command, user: None, directory: None, nice: 0, limit, environment }
 }
 
-/// Why an agent has said nothing of itself.
+/// Why an agent returned no metadata.
 struct Silence {
     why: String,
-    /// It may have, given more time.
+    /// It timed out.
     late: bool,
 }
 
-/// The agents of this server, asked before anything is theirs.
+/// Queries agents before they run any resource.
 #[derive(Debug)]
 pub(super) struct OcfAgents {
     notes: Notes,
@@ -138,7 +139,6 @@ pub(super) struct OcfAgents {
 }
 
 impl OcfAgents {
-    /// Over the folders of this server.
     pub(super) fn new(layout: &Layout) -> Self {
         Self { notes: Notes::of(layout), base: layout.data_dir().to_owned() }
     }
@@ -164,18 +164,18 @@ impl OcfAgents {
                 other => silence(other.to_string()),
             })?;
         let program = agent.program();
-        let nothing = || silence(format!("{program} does not say what it can be told (exit code {code})"));
+        let nothing = || silence(format!("{program} printed no valid metadata (exit code {code})"));
         metadata::read(&said).ok_or_else(nothing)
     }
 
-    /// What the agent itself says of a resource.
+    /// The agent's objection to a resource, from `validate-all`.
     async fn refusal(&self, of: &Theirs<'_>) -> Option<String> {
         let mut programs = of.kind.programs(of.name, Call::Validate)?.into_owned();
         self.notes.tell(&mut programs.environment);
         let check = programs.check?;
         let look = look(&check.command, check.timeout.min(WITHIN), &programs.environment);
         match read_all(look, &self.base, MOST_SAID).await {
-            // Nobody is refused because a machine is busy.
+            // A busy machine is no reason to refuse a configuration.
             Err(ExecError::Timeout { .. }) => None,
             Ok((code, said)) => match OcfCode::of(code) {
                 OcfCode::Unfit | OcfCode::Misconfigured if code != 3 => Some(format!(
@@ -183,17 +183,17 @@ impl OcfAgents {
                     OcfCode::meaning(code),
                     complaint(&said)
                 )),
-                // Not every agent can check itself.
+                // Not every agent implements validation.
                 _ => None,
             },
             Err(error) => Some(format!("its agent could not check it: {error}")),
         }
     }
 
-    /// What they, and what they say of themselves, have against the resources that are to be theirs.
+    /// Validates the groups' OCF resources against their agents and the agents' metadata.
     pub(super) async fn problems(&self, groups: &BTreeMap<GroupName, GroupConfig>) -> Vec<String> {
         let mut told = BTreeSet::new();
-        // Instances of one resource are alike.
+        // Instances of one resource are identical, so check only one.
         let all: Vec<_> = groups.values().flat_map(theirs).filter(|one| told.insert(one.name)).collect();
         let types: BTreeSet<&TypeName> = all.iter().map(|one| &one.typed.name).collect();
         let said = types.into_iter().map(|name| async move { (name, self.metadata(name).await) });
@@ -205,7 +205,7 @@ impl OcfAgents {
                 _ => Vec::new(),
             };
             async move {
-                // What it needs may be on a disk that is not mounted here now.
+                // The agent may need files on a disk that is not mounted here now.
                 let asked = found.is_empty() && !one.beside_a_disk;
                 let refused = if asked { self.refusal(one).await } else { None };
                 let say =
@@ -216,7 +216,7 @@ impl OcfAgents {
         join_all(found).await.into_iter().flatten().collect()
     }
 
-    /// Whether the agent of this type takes other values of these parameters while its resource runs.
+    /// Whether the agent can reload these parameters while the resource runs.
     pub(super) async fn takes(&self, name: &TypeName, parameters: &BTreeSet<String>) -> bool {
         let Ok(said) = self.metadata(name).await else { return false };
         let reloadable =
@@ -224,7 +224,7 @@ impl OcfAgents {
         said.actions.contains("reload-agent") && parameters.iter().all(reloadable)
     }
 
-    /// What the agent of this type does, and what it can be told; why not, where there is none.
+    /// The agent's description and parameters.
     pub(super) async fn describe(&self, name: &TypeName) -> Result<(String, Vec<AttributeView>), String> {
         let said = self.metadata(name).await.map_err(|silence| silence.why)?;
         let view = |one: Parameter| AttributeView {
@@ -241,14 +241,14 @@ impl OcfAgents {
     }
 }
 
-/// What an agent complains about. The line that is marked as its reason often says less than its log.
+/// Extracts an agent's error message. Its log is preferred, because the exit reason often says less.
 pub(super) fn complaint(said: &str) -> &str {
     let last = |mark: &'static str| said.lines().rev().find_map(|line| Some(line.split_once(mark)?.1.trim()));
     let first = || said.lines().map(str::trim).find(|line| !line.is_empty());
-    last("ERROR: ").or_else(|| last(REASON)).or_else(first).unwrap_or("it does not say why")
+    last("ERROR: ").or_else(|| last(REASON)).or_else(first).unwrap_or("no reason given")
 }
 
-/// A resource that an agent runs.
+/// A resource with an OCF agent.
 struct Theirs<'a> {
     name: &'a ResourceName,
     kind: &'a ResourceKind,
@@ -266,7 +266,7 @@ fn theirs(group: &GroupConfig) -> impl Iterator<Item = Theirs<'_>> {
     })
 }
 
-/// What an agent could not be told, by what it says of itself.
+/// Checks a resource's parameters against the agent's metadata.
 fn wrong(metadata: &Metadata, typed: &TypedConfig) -> Vec<String> {
     let given: BTreeMap<&str, String> = parameters(typed).collect();
     let names = || metadata.parameters.iter().map(|one| one.name.as_str());
@@ -280,7 +280,7 @@ fn wrong(metadata: &Metadata, typed: &TypedConfig) -> Vec<String> {
     found
 }
 
-/// A parameter that an agent does not have.
+/// The message for an unknown parameter.
 pub(in crate::edge) fn not_there(name: &str, all: &[&str]) -> String {
     let meant = match nearest(name, all.iter().copied()) {
         Some(near) => format!("did you mean `{near}`?"),
@@ -289,7 +289,7 @@ pub(in crate::edge) fn not_there(name: &str, all: &[&str]) -> String {
     format!("there is no parameter `{name}`; {meant}")
 }
 
-/// What an agent has against a value, or against none.
+/// The message for an invalid or missing value, if any.
 pub(in crate::edge) fn against(
     name: &str,
     kind: &str,
@@ -306,9 +306,9 @@ pub(in crate::edge) fn against(
     }
 }
 
-/// What the agent of this type on this machine can be told; why not, where there is none. For who has no node here.
+/// The parameters of a locally installed agent, for callers without a node.
 pub(in crate::edge) async fn told_here(name: &TypeName) -> Result<Vec<AttributeView>, String> {
-    // It is asked what it is, and notes nothing.
+    // `meta-data` writes no state.
     let nowhere = std::env::temp_dir();
     let notes = Notes { folder: nowhere.clone(), commands: nowhere.clone(), data: nowhere.clone() };
     Ok(OcfAgents { notes, base: nowhere }.describe(name).await?.1)
@@ -330,7 +330,7 @@ pub(in crate::edge) fn installed() -> Vec<String> {
     all.filter(|name| OcfAgent::of(name).is_some()).collect()
 }
 
-/// Whether a text can be of a kind; agents have words of their own for more than these.
+/// Whether a value is valid for a type. Unknown types accept anything.
 fn fits(kind: &str, value: &str) -> bool {
     let truth = ["yes", "no", "true", "false", "on", "off", "1", "0", "y", "n", "ja", "nein"];
     match kind {
@@ -353,7 +353,7 @@ mod tests {
         assert_eq!(complaint(log), "IP address [x] not valid.");
         assert_eq!(complaint("INFO: a\nocf-exit-reason:no such file\nmore"), "no such file");
         assert_eq!(complaint("\n it cannot\nmore"), "it cannot");
-        assert_eq!(complaint(""), "it does not say why");
+        assert_eq!(complaint(""), "no reason given");
     }
 
     #[test]

@@ -6,7 +6,6 @@ use tasuki_actors::ports::{RegisterError, Swap};
 use tasuki_core::membership::tie_break::Record;
 use tasuki_storage::votes::{Files, RegisterFailure, Swapped};
 
-/// See the module.
 pub struct FilesRegister {
     files: Arc<Files>,
 }
@@ -18,7 +17,6 @@ impl std::fmt::Debug for FilesRegister {
 }
 
 impl FilesRegister {
-    /// Over these files.
     #[must_use]
     pub fn new(files: Arc<Files>) -> Self {
         Self { files }

@@ -1,8 +1,8 @@
-//! The tie-break record at a witness, over gRPC with mutual TLS.
+//! The tie-break record at a witness, over gRPC with mTLS.
 //!
-//! A reading goes out over every path to the witness at once. A swap goes out once, over the path
-//! that has just answered a reading: sent twice, its second answer would say that somebody else was
-//! first. When no answer comes, nobody knows whether it was done, and the caller reads (R16).
+//! A read goes out on all paths at once. A swap is sent only once, on the path that has just answered a read,
+//! because a duplicate would look like a lost race. Without a reply the outcome is unknown, and the caller
+//! reads the record back (R16).
 
 use std::{
     collections::HashMap,
@@ -29,16 +29,16 @@ use crate::{
     identity::{Identity, KeyChanges, explain_tls},
 };
 
-/// A witness may be far away, and a busy machine needs a moment for a handshake.
+/// Minimum timeout: a witness may be distant, and a handshake is slow on a busy machine.
 const LEAST_PATIENCE: Duration = Duration::from_millis(100);
 
-/// The records that witnesses keep. Connections are kept too.
+/// The client for witnesses, with cached connections.
 pub struct WitnessRegister {
     identity: Identity,
     patience: Duration,
     cuts: Arc<Cuts>,
     clients: Mutex<HashMap<(ServerName, SocketAddr), TieBreakClient<Channel>>>,
-    /// They are made with the keys of their time.
+    /// Detects key changes, which invalidate the connections.
     keys: Mutex<KeyChanges>,
 }
 
@@ -48,14 +48,14 @@ impl fmt::Debug for WitnessRegister {
     }
 }
 
-/// One path to a witness that has answered.
+/// A path on which the witness has answered.
 struct Path {
     client: TieBreakClient<Channel>,
     address: SocketAddr,
 }
 
 impl WitnessRegister {
-    /// Connects to nobody yet.
+    /// Makes no connection yet.
     #[must_use]
     pub fn new(identity: Identity, timing: &Timing, cuts: Arc<Cuts>) -> Self {
         let patience = (timing.detect / 4).max(LEAST_PATIENCE);
@@ -63,7 +63,7 @@ impl WitnessRegister {
         Self { identity, patience, cuts, clients: Mutex::default(), keys }
     }
 
-    /// The record.
+    /// Reads the record.
     ///
     /// # Errors
     /// When no path answers in time, or the witness refuses.
@@ -71,10 +71,10 @@ impl WitnessRegister {
         self.read_by(witness, Instant::now() + self.patience).await.map(|(record, _)| record)
     }
 
-    /// Puts `to` in the place of `from`.
+    /// Replaces `from` with `to`.
     ///
     /// # Errors
-    /// When the witness cannot be reached or refuses. Unless it refused, it may have been done.
+    /// When the witness cannot be reached or refuses. Unless it refused, the swap may have happened.
     pub async fn swap(
         &self,
         witness: &PeerAddress,
@@ -100,7 +100,7 @@ impl WitnessRegister {
         Ok(Swap::Other(answer.record.map(record_in).transpose().map_err(RegisterError::Unusable)?))
     }
 
-    /// The first answer of any path counts: what one of them read is durable.
+    /// The first answer on any path counts, since the witness returns only durable values.
     async fn read_by(
         &self,
         witness: &PeerAddress,
@@ -114,7 +114,7 @@ impl WitnessRegister {
             let request = wire::ReadTieBreakRequest { lineage: self.identity.lineage().to_string() };
             asked.push(async move {
                 if cut {
-                    std::future::pending::<()>().await; // a cut cable says nothing at all
+                    std::future::pending::<()>().await; // a simulated link failure never answers
                 }
                 let answer = match client.read(Request::new(request.clone())).await {
                     Err(status) if was_not_sent(&status) => client.read(Request::new(request)).await,
@@ -130,7 +130,7 @@ impl WitnessRegister {
                     let waited = self.patience.as_millis();
                     let silent = format!("witness {} does not answer within {waited} ms", witness.server);
                     return Err(match last {
-                        // What one path said is worth more than the silence of the others.
+                        // A refusal on one path is more informative than timeouts on the others.
                         RegisterError::Unusable(_) => last,
                         RegisterError::Unreachable(_) => RegisterError::Unreachable(silent),
                     });
@@ -158,13 +158,13 @@ impl WitnessRegister {
     ) -> Result<TieBreakClient<Channel>, RegisterError> {
         let mut clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
         if self.keys.lock().unwrap_or_else(PoisonError::into_inner).have_changed() {
-            clients.clear(); // what they show may be good for nothing soon
+            clients.clear(); // their certificates may soon be invalid
         }
         let key = (witness.clone(), address);
         if let Some(client) = clients.get(&key) {
             return Ok(client.clone());
         }
-        // A connection outlives single calls: one that is slow to make is there for the next call.
+        // A connection outlives single calls, so a slow connect still serves the next call.
         let connect = self.patience.max(Duration::from_secs(1));
         let way = self.identity.way_to(witness, address, connect);
         let channel = way
@@ -179,7 +179,7 @@ impl WitnessRegister {
     }
 }
 
-/// The innermost cause is the one that says something.
+/// The root cause, which has the useful message.
 fn innermost(error: &(dyn Error + 'static)) -> String {
     let mut last = error;
     while let Some(source) = last.source() {
@@ -188,7 +188,7 @@ fn innermost(error: &(dyn Error + 'static)) -> String {
     last.to_string()
 }
 
-/// A witness that says no is not one that says nothing.
+/// Distinguishes a refusal from an unreachable witness.
 fn refused(status: &Status) -> RegisterError {
     if let Some(text) = explain_tls(status) {
         return RegisterError::Unusable(text);
@@ -201,8 +201,10 @@ fn refused(status: &Status) -> RegisterError {
         Code::Unavailable | Code::Cancelled | Code::Unknown | Code::DeadlineExceeded => {
             RegisterError::Unreachable(said)
         }
-        // Something answers there that keeps no record: another server, or a witness with a vote.
-        Code::Unimplemented => RegisterError::Unusable(format!("what answers there keeps no record: {said}")),
+        // The peer stores no record: it is a server or a voting witness.
+        Code::Unimplemented => {
+            RegisterError::Unusable(format!("the peer at that address stores no tie-break record: {said}"))
+        }
         _ => RegisterError::Unusable(said),
     }
 }

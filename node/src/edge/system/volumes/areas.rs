@@ -1,4 +1,4 @@
-//! Opening the areas of a copy. Waits for the disk.
+//! Opens the data and management areas of a replica. All functions block.
 
 use std::{
     sync::Arc,
@@ -10,13 +10,13 @@ use tasuki_actors::ports::volumes::{VolumeError, VolumeOrder};
 use tasuki_core::mirror::geometry::Geometry;
 use tasuki_storage::volume::{Area, AreaError, FileArea, Management, Owner, Superblock};
 
-/// How long what this process had open itself is waited for: its thread has to end.
+/// How long to wait for this process's previous data path thread to release the areas.
 const LETS_GO: Duration = Duration::from_secs(5);
-/// Between two tries.
+/// Retry interval.
 const AGAIN: Duration = Duration::from_millis(5);
 
-/// As [`open`], where this process has just closed the same copy: the thread of its data path ends a
-/// moment after that, and only then are the areas free.
+/// As [`open`], for a replica that this process has just closed. The areas are free only once the old data
+/// path's thread has ended.
 pub(super) fn open_again(order: &VolumeOrder) -> Result<(FileArea, Management), VolumeError> {
     let began = Instant::now();
     loop {
@@ -27,13 +27,12 @@ pub(super) fn open_again(order: &VolumeOrder) -> Result<(FileArea, Management), 
     }
 }
 
-/// Opens the data area and the management area of this server's copy, and makes what is missing where
-/// there may be none.
+/// Opens both areas of the local replica, creating missing ones if the replica may be new.
 pub(super) fn open(order: &VolumeOrder) -> Result<(FileArea, Management), VolumeError> {
     let areas = order.config.areas(&order.server);
     let larger = |found: u64| order.config.size.is_some_and(|size| found > size);
     let (data, grown) = match FileArea::data(&areas.data, order.config.size) {
-        // Made larger so that the volume could grow: a volume that is there knows its size itself.
+        // The area was enlarged for a resize; an existing volume records its own size.
         Err(error @ AreaError::Size { found, .. }) if larger(found) => {
             (FileArea::data(&areas.data, None).map_err(area_error)?, Some(error))
         }
@@ -48,7 +47,7 @@ pub(super) fn open(order: &VolumeOrder) -> Result<(FileArea, Management), Volume
             return Err(grown.map_or(VolumeError::Ended, area_error));
         }
         Err(AreaError::Blank(_)) if order.may_be_new => {
-            tracing::info!(volume = %order.volume, "a new copy");
+            tracing::info!(volume = %order.volume, "creating a new replica");
             Management::create(area, &owner, Geometry::of(data.size())).map_err(area_error)?
         }
         Err(AreaError::Blank(path)) => return Err(VolumeError::Lost(path)),

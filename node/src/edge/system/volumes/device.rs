@@ -1,5 +1,5 @@
-//! The export and the device of a volume that is open: kept by a task on the volume's own thread, so
-//! that requests change no thread.
+//! Owns the export and the device of a promoted volume. The task runs on the volume's own thread, so that I/O
+//! requests need no thread switch.
 
 use std::{
     fs, io,
@@ -19,15 +19,15 @@ use tasuki_volume::{
 use tokio::sync::{mpsc, oneshot};
 use tokio_rustls::rustls::ServerConfig;
 
-/// What to bring up.
+/// The device and exports to create.
 #[derive(Clone, Debug)]
 pub(super) struct Plan {
     pub name: String,
     pub backend: Option<DeviceBackend>,
     pub link: Option<PathBuf>,
-    /// Where records of devices are, and the exports' sockets.
+    /// The directory of device records and export sockets.
     pub run: PathBuf,
-    /// Exported over TCP too: where, and how clients are known.
+    /// The address and TLS configuration of an additional TCP export.
     pub tcp: Option<(SocketAddr, Arc<ServerConfig>)>,
 }
 
@@ -37,14 +37,13 @@ impl Plan {
     }
 }
 
-/// What the keeper of a device is asked.
+/// A request to the device's task.
 enum Ask {
     Detach(oneshot::Sender<Result<(), VolumeError>>),
-    /// The volume has another size.
     Resize(u64, oneshot::Sender<Result<(), VolumeError>>),
 }
 
-/// A device that is up.
+/// A handle to an attached device.
 #[derive(Clone, Debug)]
 pub(super) struct Held {
     pub device: PathBuf,
@@ -53,17 +52,17 @@ pub(super) struct Held {
 }
 
 impl Held {
-    /// Takes it away; it stays when something uses it.
+    /// Detaches the device; fails while it is in use.
     pub async fn detach(&self) -> Result<(), VolumeError> {
         self.ask(Ask::Detach).await
     }
 
-    /// The volume has this size now: clients and the kernel see it.
+    /// Announces the new size to the kernel and the clients.
     pub async fn resize(&self, size: u64) -> Result<(), VolumeError> {
         self.ask(|answer| Ask::Resize(size, answer)).await
     }
 
-    /// Nobody keeps it any more, and nobody has taken it away.
+    /// Whether the device's task has ended.
     pub fn is_lost(&self) -> bool {
         self.asks.is_closed()
     }
@@ -80,7 +79,8 @@ impl Held {
     }
 }
 
-/// Brings both up, and keeps them until they are taken away or are lost. Runs on the volume's thread.
+/// Creates the export and the device, and owns them until they are detached or lost. Runs on the volume's
+/// thread.
 pub(super) async fn keep(
     plan: Plan,
     door: Door,
@@ -149,7 +149,7 @@ pub(super) async fn keep(
                     if let Some(export) = tcp {
                         export.close().await;
                     }
-                    tracing::info!(volume = %plan.name, "the device is away");
+                    tracing::info!(volume = %plan.name, "the device is detached");
                     let _nobody = answer.send(detached);
                     return;
                 }
@@ -168,7 +168,7 @@ pub(super) async fn keep(
     }
 }
 
-/// The folder of sockets and records: nobody else's business.
+/// Creates the private directory for sockets and records.
 fn folder(run: &Path) -> io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(run)
 }

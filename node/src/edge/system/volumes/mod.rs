@@ -1,5 +1,5 @@
-//! The port to mirrored volumes, made real: copies on this server's disks, their data paths, devices
-//! and exports, and the streams between servers. Translation only; what they do is in `tasuki-volume`.
+//! Implements the `Volumes` port: local replicas, their data paths, devices and exports, and the replication
+//! streams. These are adapters; the mechanisms are in `tasuki-volume`.
 
 mod areas;
 mod device;
@@ -39,7 +39,7 @@ use crate::{
     identity::{Identity, Registered},
 };
 
-/// The mirror port cannot be listened at.
+/// Maps a failure to listen on the mirror port.
 fn not_heard(error: ServeError) -> VolumeError {
     VolumeError::Area(match error {
         ServeError::InUse(at) => format!("TSK-1861: the mirror port {at} is in use by another program"),
@@ -47,28 +47,28 @@ fn not_heard(error: ServeError) -> VolumeError {
     })
 }
 
-/// Opens copies, and answers the primaries of those that are open.
+/// Opens replicas, and accepts their primaries' connections.
 pub struct SystemVolumes {
     identity: Identity,
     dialer: MirrorDialer,
     door: MirrorDoor,
     reception: Arc<Reception>,
     open: Arc<Mutex<BTreeSet<VolumeName>>>,
-    /// Volumes that were open here, and may not have let go of their areas yet.
+    /// Closed volumes that may not have released their areas yet.
     closed: Arc<Mutex<BTreeSet<VolumeName>>>,
-    /// Records of devices, and sockets of exports.
+    /// The directory of device records and export sockets.
     run: PathBuf,
-    /// What only an overwritten copy had.
+    /// The directory for divergent data saved before an overwrite.
     saved: PathBuf,
-    /// Whose streams and connections are taken.
+    /// Authorises streams and connections.
     registered: Registered,
 }
 
 impl SystemVolumes {
-    /// Listens at nothing yet. Devices that an earlier node has left are removed. Waits for the system.
+    /// Removes the devices left by an earlier node, which blocks. Does not listen yet.
     ///
     /// # Errors
-    /// When a folder or the listener's thread cannot be made.
+    /// When a directory or the listener's thread cannot be created.
     pub fn start(identity: &Identity, timing: &Timing, cuts: Arc<Cuts>, layout: &Layout) -> io::Result<Self> {
         let run = layout.run_dir().join("volumes");
         fs::create_dir_all(&run)?;
@@ -96,12 +96,12 @@ impl SystemVolumes {
         })
     }
 
-    /// Takes streams of members only, and lets in whose certificate is good, by this registry.
+    /// Checks members and certificates against this registry.
     pub fn follow(&self, registry: watch::Receiver<Arc<State>>) {
         self.registered.follow(registry);
     }
 
-    /// After a change of the cluster's times.
+    /// Called after a timing change.
     pub fn set_times(&self, timing: &Timing) {
         self.dialer.set_times(StreamSettings::from_timing(timing));
     }

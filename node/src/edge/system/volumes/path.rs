@@ -1,4 +1,4 @@
-//! The port `VolumePath` over a volume's data path, and its device.
+//! Implements the `VolumePath` port over a volume's data path and its device.
 
 use std::{
     net::SocketAddr,
@@ -24,16 +24,15 @@ use tokio::{
 
 use super::device::{self, Held, Plan};
 
-/// Forgets that the volume is open.
+/// Deregisters the open volume.
 type Close = Box<dyn Fn() + Send + Sync>;
 
-/// See the module.
 pub(super) struct SystemPath {
     pub(super) volume: Arc<Volume>,
     plan: Plan,
     events: mpsc::UnboundedSender<VolumeEvent>,
     held: Mutex<Option<Held>>,
-    /// One attaches or detaches at a time.
+    /// Serialises attach, detach and resize.
     changing: tokio::sync::Mutex<()>,
     close: Close,
 }
@@ -122,9 +121,9 @@ impl VolumePath for SystemPath {
         let Some(held) = held else { return Ok(()) };
         held.detach().await?;
         *self.held() = None;
-        // A disk that failed has been told of; there is nothing more to wait for then.
+        // A disk failure has already been reported, so only log it.
         if let Err(error) = self.volume.quiet().await {
-            tracing::warn!(volume = %self.plan.name, %error, "not all was flushed when the device went away");
+            tracing::warn!(volume = %self.plan.name, %error, "the flush after detaching the device failed");
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! The streams between servers, as the data path has them.
+//! Adapts the replication streams between servers to the data path's traits.
 
 use std::{
     collections::BTreeSet,
@@ -52,7 +52,7 @@ impl Dialer for MirrorDialer {
     }
 }
 
-/// Hands the streams that come to the volumes that are open.
+/// Routes incoming streams to the open volumes.
 pub(super) struct Receptionist {
     pub reception: Arc<Reception>,
     pub open: Arc<Mutex<BTreeSet<VolumeName>>>,

@@ -1,5 +1,5 @@
-//! Two servers' volumes on files of this machine, over real streams with TLS; without devices, which
-//! want a kernel that has them.
+//! Tests of two servers' volumes on local files, over real TLS streams. They use no devices, which need
+//! kernel support.
 
 #![allow(clippy::unwrap_used)]
 

@@ -1,4 +1,4 @@
-//! A loop device in the place of a shared disk.
+//! Tests of the shared disk agent on a loop device.
 #![allow(clippy::unwrap_used)]
 
 use std::process::{Command, Stdio};
@@ -131,7 +131,7 @@ async fn c4_what_cannot_be_mounted_leaves_nothing_and_what_is_taken_off_is_notic
     let file =
         bench.order(&[("device", Value::String(bench.folder.path().join("data").display().to_string()))]);
     let refused = bench.disks.start(&file, &mut Vec::new()).await.unwrap_err().to_string();
-    assert!(refused.contains("is no block device"), "{refused}");
+    assert!(refused.contains("is not a block device"), "{refused}");
     let other = bench.order(&[("filesystem", Value::String("xfs".into()))]);
     let refused = bench.disks.start(&other, &mut Vec::new()).await.unwrap_err().to_string();
     assert!(refused.starts_with("TSK-1813"), "{refused}");

@@ -1,5 +1,4 @@
-//! systemd, asked over D-Bus: what a unit is like, starts and stops whose end is awaited, and the end of what
-//! runs.
+//! The D-Bus client for systemd: reads unit state, runs start and stop jobs, and waits for units to exit.
 
 use std::{
     collections::{BTreeSet, HashMap, VecDeque},
@@ -24,7 +23,7 @@ const UNIT: &str = "org.freedesktop.systemd1.Unit";
 const SERVICE: &str = "org.freedesktop.systemd1.Service";
 const PROPERTIES: &str = "org.freedesktop.DBus.Properties";
 
-/// The signals that are listened to: the ends of jobs, and changes of units.
+/// The subscribed signals: job completion and unit changes.
 const SIGNALS: [&str; 2] = [
     "type='signal',sender='org.freedesktop.systemd1',interface='org.freedesktop.systemd1.Manager',\
      member='JobRemoved'",
@@ -32,40 +31,40 @@ const SIGNALS: [&str; 2] = [
      member='PropertiesChanged',arg0='org.freedesktop.systemd1.Unit'",
 ];
 
-/// How long systemd is asked again when it gives no answer: it has none while it executes itself anew.
+/// How long to retry while systemd does not respond, as during a re-exec.
 const PATIENCE: Duration = Duration::from_secs(10);
 const AGAIN_AFTER: Duration = Duration::from_millis(200);
-/// Between two looks at what signals would have told: they can be lost.
+/// Polling interval, in case a signal is lost.
 const LOOK_EVERY: Duration = Duration::from_secs(2);
-/// More units than this are not looked through for what starts one.
+/// Maximum number of units searched for one that starts the given unit.
 const MOST_STARTERS: usize = 200;
-/// What has a unit started.
+/// The properties that list the units that start a unit.
 const STARTERS: [&str; 5] = ["WantedBy", "RequiredBy", "BoundBy", "UpheldBy", "TriggeredBy"];
 
-/// What a unit is to do.
+/// The kind of a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verb {
     Start,
     Stop,
 }
 
-/// A unit, and how systemd keeps it.
+/// The state of a unit.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Seen {
     pub(super) unit: Unit,
-    /// The slice that its control group is in.
+    /// The slice of its cgroup.
     pub(super) slice: String,
-    /// Its control group, while it has one.
+    /// Its cgroup, while it has one.
     pub(super) control_group: String,
-    /// The drop-ins that hold.
+    /// The drop-ins in effect.
     pub(super) drop_ins: Vec<String>,
-    /// systemd has not read yet what its files say now.
+    /// Its files have changed since the last reload.
     pub(super) is_stale: bool,
-    /// How it ended last.
+    /// A description of its last exit.
     pub(super) ended: String,
 }
 
-/// Whoever speaks to systemd.
+/// A client that connects on demand.
 #[derive(Debug)]
 pub(super) struct Bus {
     socket: PathBuf,
@@ -87,7 +86,7 @@ impl Bus {
         for rule in SIGNALS {
             connection.subscribe(rule).await?;
         }
-        // Without this systemd sends none.
+        // systemd sends no signals without this.
         connection.call::<()>(manager("Subscribe"), &()).await?;
         Ok(kept.insert(Arc::new(connection)).clone())
     }
@@ -126,7 +125,7 @@ impl Bus {
         })
     }
 
-    /// What a unit is like now.
+    /// Reads a unit's current state.
     pub(super) async fn look(&self, unit: &str) -> Result<Seen, BusError> {
         let mut patience = Patience::default();
         loop {
@@ -136,13 +135,13 @@ impl Bus {
         }
     }
 
-    /// The control group in which systemd itself makes those of its units.
+    /// The cgroup under which systemd creates its units' cgroups.
     pub(super) async fn control_group(&self) -> Result<String, BusError> {
         Ok(self.properties(ROOT, MANAGER).await?.get("ControlGroup"))
     }
 
-    /// The units that start with the server and have this one started: itself, or one that wants it, or what
-    /// waits for a connection or a time.
+    /// The units that start at boot and would start this one: itself, a unit that wants it, a socket or a
+    /// timer.
     pub(super) async fn started_at_boot_by(&self, unit: &str) -> Result<Vec<String>, BusError> {
         let mut seen = BTreeSet::from([unit.to_owned()]);
         let mut next = VecDeque::from([unit.to_owned()]);
@@ -162,7 +161,7 @@ impl Bus {
         Ok(found)
     }
 
-    /// Has systemd read all files of units anew.
+    /// Runs `daemon-reload`.
     pub(super) async fn reload(&self) -> Result<(), BusError> {
         let mut patience = Patience::default();
         loop {
@@ -176,8 +175,8 @@ impl Bus {
         self.connection().await?.call(manager("Reload"), &()).await
     }
 
-    /// Has a unit started or stopped, and waits for the end of that; the result in systemd's words: `done`,
-    /// `failed`, `timeout`, `dependency` and so on. Asking twice for the same is asking once.
+    /// Starts or stops a unit and waits for the job. Returns systemd's result: `done`, `failed`, `timeout`,
+    /// `dependency` and so on. Idempotent.
     pub(super) async fn job(&self, verb: Verb, unit: &str) -> Result<String, BusError> {
         let mut patience = Patience::default();
         loop {
@@ -193,7 +192,7 @@ impl Bus {
             Verb::Stop => "StopUnit",
         };
         let connection = self.connection().await?;
-        // Before the job begins: a quick one has ended when its path arrives.
+        // Subscribe first: a quick job ends before its path arrives.
         let mut signals = connection.signals()?;
         let path: OwnedObjectPath = connection.call(manager(method), &(unit, "replace")).await?;
         loop {
@@ -224,10 +223,10 @@ impl Bus {
         Ok(job != 0)
     }
 
-    /// Waits for the end of a unit that runs, and says how it ended.
+    /// Waits for a running unit to stop, and describes its exit.
     pub(super) async fn end_of(&self, unit: &str) -> String {
         loop {
-            // Without an answer nothing is known, and it counts as running.
+            // Without an answer, the unit counts as running.
             if let Ok(how) = self.end_of_once(unit).await {
                 return how;
             }
@@ -248,20 +247,20 @@ impl Bus {
                 while signals.next().await?.header().path() != Some(&*path) {}
                 Ok::<_, BusError>(())
             };
-            // Late is as good as changed.
+            // A timeout also triggers a poll.
             timeout(LOOK_EVERY, changed).await.unwrap_or(Ok(()))?;
         }
     }
 }
 
-/// The result of a job whose end nobody told.
+/// The result of a job whose completion signal was missed.
 const UNSEEN: &str = "unseen";
 
 fn manager(member: &str) -> Method<'_> {
     Method { to: SYSTEMD, path: ROOT, interface: MANAGER, member }
 }
 
-/// Asks again while there is no answer, for as long as systemd may need to come back.
+/// Retries unanswered calls for as long as systemd may need to come back.
 #[derive(Debug, Default)]
 struct Patience {
     last_asked: Option<Instant>,
@@ -269,11 +268,11 @@ struct Patience {
 }
 
 impl Patience {
-    /// What came of it; `None`, after a pause, when it is to be tried again.
+    /// The final outcome, or `None` after a pause if the call should be retried.
     async fn judge<T>(&mut self, outcome: Result<T, BusError>) -> Option<Result<T, BusError>> {
         let Err(BusError::NoAnswer(_)) = &outcome else { return Some(outcome) };
         let now = Instant::now();
-        // What went well for long has begun to fail only now.
+        // The first failure after a long time starts a new retry period.
         let is_new = self.last_asked.is_none_or(|asked| now - asked > PATIENCE);
         let ends = if is_new { now + PATIENCE } else { self.ends.unwrap_or(now) };
         self.ends = Some(ends);
@@ -296,7 +295,7 @@ fn how_it_ended(service: &mut Properties) -> String {
     }
 }
 
-/// What an object says of itself. Each is taken out once.
+/// An object's properties. Reading one removes it.
 #[derive(Debug)]
 struct Properties(HashMap<String, OwnedVariant>);
 
@@ -305,12 +304,12 @@ impl Properties {
         self.0.remove(name)?.try_into().ok()
     }
 
-    /// Nothing for what this systemd does not know of.
+    /// The default for a property that this systemd lacks.
     fn get<T: TryFrom<OwnedVariant> + Default>(&mut self, name: &str) -> T {
         self.find(name).unwrap_or_default()
     }
 
-    /// `None` for a time that never comes.
+    /// `None` for infinity.
     fn time(&mut self, name: &str) -> Option<Duration> {
         self.find(name).filter(|micros| *micros != u64::MAX).map(Duration::from_micros)
     }

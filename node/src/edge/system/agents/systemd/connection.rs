@@ -1,4 +1,4 @@
-//! A connection to a message bus: calls with their answers, and signals for whoever listens.
+//! A D-Bus connection: method calls with a timeout, and a broadcast of signals.
 
 use std::{path::Path, time::Duration};
 
@@ -10,21 +10,20 @@ use zbus::{
     DBusError as _, DynamicType, Message, MessageStream, connection::Builder, fdo, message::Type as Kind,
 };
 
-/// So many signals are kept for somebody who listens slowly; who is later still misses the first.
+/// Signal backlog per subscriber; a slower one misses the oldest.
 const KEPT: usize = 256;
 
-/// Why systemd did not do it.
+/// Why a call to systemd failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum BusError {
-    /// Nobody knows whether it did.
-    #[error("systemd gives no answer: {0}")]
+    /// The outcome is unknown.
+    #[error("systemd is not responding: {0}")]
     NoAnswer(String),
-    /// It says no.
     #[error("systemd refuses: {why}")]
     Refused {
-        /// The error's name.
+        /// The D-Bus error name.
         name: String,
-        /// In its words.
+        /// systemd's message.
         why: String,
     },
 }
@@ -35,7 +34,7 @@ impl From<zbus::Error> for BusError {
         let (name, why) = match &error {
             zbus::Error::MethodError(name, why, _) => (name.to_string(), why.as_deref()),
             zbus::Error::FDO(error) => match &**error {
-                // The bus answers for a systemd that has left it for the moment.
+                // The bus itself answers while systemd is disconnected.
                 Of::NoReply(why)
                 | Of::Timeout(why)
                 | Of::TimedOut(why)
@@ -51,7 +50,7 @@ impl From<zbus::Error> for BusError {
     }
 }
 
-/// Whom a call is for.
+/// The destination and name of a method.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Method<'a> {
     pub(super) to: &'a str,
@@ -60,7 +59,7 @@ pub(super) struct Method<'a> {
     pub(super) member: &'a str,
 }
 
-/// A connection. It ends when it is dropped.
+/// Closed on drop.
 #[derive(Debug)]
 pub(super) struct Connection {
     bus: zbus::Connection,
@@ -70,7 +69,7 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    /// As the user that this process is.
+    /// Connects as this process's user.
     pub(super) async fn open(socket: &Path, answers_within: Duration) -> Result<Self, BusError> {
         let opening = async {
             let stream = UnixStream::connect(socket).await?.into_std()?;
@@ -82,8 +81,8 @@ impl Connection {
         let mut arriving = MessageStream::from(&bus);
         let (tell, _) = broadcast::channel(KEPT);
         let signals = tell.downgrade();
-        // While a queue is full nothing more is read, answers neither: so nobody but this task has one, and it
-        // waits for nothing else.
+        // A full zbus queue blocks all reading, replies included. So only this task has a queue, and it waits
+        // for nothing else.
         let passes_on = tokio::spawn(async move {
             while let Some(Ok(message)) = arriving.next().await {
                 if message.message_type() == Kind::Signal {
@@ -98,7 +97,6 @@ impl Connection {
         self.bus.is_closed()
     }
 
-    /// Calls a method, and waits for its answer.
     pub(super) async fn call<Answer: DeserializeOwned + zbus::Type>(
         &self,
         method: Method<'_>,
@@ -107,29 +105,28 @@ impl Connection {
         let Method { to, path, interface, member } = method;
         let calling = self.bus.call_method(Some(to), path, Some(interface), member, given);
         let limit = self.answers_within;
-        let late = |_| BusError::NoAnswer(format!("none to {member} within {limit:?}"));
+        let late = |_| BusError::NoAnswer(format!("no reply to {member} within {limit:?}"));
         Ok(timeout(limit, calling).await.map_err(late)??.body().deserialize()?)
     }
 
-    /// Has the bus pass signals on, to everybody who listens here, for as long as the connection lasts.
+    /// Adds a match rule for the lifetime of the connection.
     pub(super) async fn subscribe(&self, rule: &str) -> Result<(), BusError> {
         let bus = "org.freedesktop.DBus";
         let method = Method { to: bus, path: "/org/freedesktop/DBus", interface: bus, member: "AddMatch" };
         self.call(method, &rule).await
     }
 
-    /// All signals from here on.
+    /// Receives all further signals.
     pub(super) fn signals(&self) -> Result<Signals, BusError> {
         Ok(Signals(self.signals.upgrade().ok_or_else(closed)?.subscribe()))
     }
 }
 
-/// Signals as they arrive.
 #[derive(Debug)]
 pub(super) struct Signals(broadcast::Receiver<Message>);
 
 impl Signals {
-    /// The next one; there is none after the end of the connection.
+    /// The next signal; an error once the connection has closed.
     pub(super) async fn next(&mut self) -> Result<Message, BusError> {
         loop {
             match self.0.recv().await {

@@ -1,5 +1,5 @@
-//! What systemd is told of a service while it is the cluster's: in a drop-in below `/run`, so that it is gone
-//! after a reboot in any case.
+//! The drop-in that configures a service while the cluster manages it. It is under `/run`, so a reboot always
+//! removes it.
 
 use std::{
     fs, io,
@@ -11,22 +11,21 @@ use tasuki_core::types::OWN_UNIT;
 
 const FILE: &str = "50-tasuki.conf";
 
-/// What becomes of a service when the server shuts down.
+/// The service's ordering at system shutdown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum AtShutdown {
-    /// systemd leaves it to Tasuki, and stops it only once that has ended.
+    /// systemd stops it only after Tasuki has stopped.
     Waits,
-    /// It can be stopped now, also by a Tasuki that is being stopped: with the order above it, its stop would
-    /// wait for the end of whoever waits for it.
+    /// No ordering, so that a stopping Tasuki can stop it. With the ordering, each stop would wait for the
+    /// other.
     Goes,
 }
 
-/// The drop-ins of services.
 #[derive(Clone, Debug)]
 pub(super) struct DropIns {
-    /// The folder in which systemd looks for units of this boot.
+    /// systemd's runtime unit directory.
     units: PathBuf,
-    /// Without this file none of them starts.
+    /// No managed service starts unless this file exists.
     permit: PathBuf,
 }
 
@@ -35,12 +34,12 @@ impl DropIns {
         Self { units, permit }
     }
 
-    /// Allows starts, until the guard takes that back.
+    /// Allows starts until the guard revokes that.
     pub(super) fn permit(&self) -> io::Result<()> {
         fs::write(&self.permit, "")
     }
 
-    /// systemd makes the folder when it starts as the first process: without it another one runs here.
+    /// systemd creates the directory when it runs as PID 1.
     pub(super) fn systemd_runs(&self) -> bool {
         self.units.is_dir()
     }
@@ -53,7 +52,7 @@ impl DropIns {
         self.units.join(format!("{unit}.d")).join(FILE)
     }
 
-    /// Whether that changes anything.
+    /// Returns whether the file changed.
     pub(super) fn write(&self, unit: &str, at_shutdown: AtShutdown) -> io::Result<bool> {
         let path = self.path(unit);
         let text = text(at_shutdown, &self.permit);
@@ -70,7 +69,7 @@ impl DropIns {
         fs::rename(unfinished, path).map(|()| true)
     }
 
-    /// Whether it was there.
+    /// Returns whether the file existed.
     pub(super) fn remove(&self, unit: &str) -> io::Result<bool> {
         let path = self.path(unit);
         let was_there = match fs::remove_file(&path) {
@@ -78,13 +77,13 @@ impl DropIns {
             Err(error) if error.kind() == io::ErrorKind::NotFound => false,
             Err(error) => return Err(error),
         };
-        // Others may have put something there too.
+        // The directory may hold other drop-ins.
         let _stays_with_what_is_in_it = path.parent().map(fs::remove_dir);
         Ok(was_there)
     }
 }
 
-/// Two managers that both start it again would fight, and only one of them knows of the lease.
+/// Disables systemd's own restarts, which would compete with the cluster's and ignore the lease.
 fn text(at_shutdown: AtShutdown, permit: &Path) -> String {
     let order = match at_shutdown {
         AtShutdown::Waits => format!("Before={OWN_UNIT}\n"),
@@ -93,7 +92,7 @@ fn text(at_shutdown: AtShutdown, permit: &Path) -> String {
     format!(
         "# Tasuki runs this service for its cluster. This file goes when it lets go of it.\n\
          [Unit]\n{order}StartLimitIntervalSec=0\nAssertPathExists={}\n\n[Service]\nRestart=no\n",
-        // What begins with % means something else there.
+        // Escape systemd's specifiers.
         permit.display().to_string().replace('%', "%%")
     )
 }

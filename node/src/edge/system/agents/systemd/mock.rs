@@ -1,4 +1,4 @@
-//! A systemd of a test's own: on a bus of its own, with units that behave as they are told.
+//! A fake systemd on a private bus, with scripted units.
 
 #![allow(clippy::unwrap_used)]
 
@@ -22,7 +22,7 @@ use zbus::{
 };
 
 const ROOT: &str = "/org/freedesktop/systemd1";
-/// More signals than a connection keeps for somebody who does not read them.
+/// More signals than a connection queues for a subscriber that does not read them.
 const OTHERS: u32 = 100;
 
 const BUS: &str = r#"<busconfig>
@@ -33,25 +33,24 @@ const BUS: &str = r#"<busconfig>
   </policy>
 </busconfig>"#;
 
-/// How a unit's jobs end.
+/// How a unit's jobs complete.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Jobs {
-    /// Before the answer that names them, as quick ones do.
+    /// Before the reply, as quick jobs do.
     #[default]
     AtOnce,
-    /// A while after it.
+    /// A while after the reply.
     Late,
-    /// Without a word of it.
+    /// Without a signal.
     Untold,
-    /// Never.
     Never,
-    /// With this result, and nothing has changed.
+    /// With this result, leaving the unit unchanged.
     With(&'static str),
-    /// The first question gets no answer.
+    /// The first request gets no reply.
     FirstUnanswered,
 }
 
-/// A unit as it is configured, and how it is.
+/// A unit's configuration and state.
 #[derive(Clone, Debug)]
 pub(super) struct Unit {
     pub(super) loaded: &'static str,
@@ -82,9 +81,9 @@ impl Default for Unit {
 #[derive(Debug, Default)]
 struct State {
     units: BTreeMap<String, Unit>,
-    /// The drop-ins as they were when all was read last.
+    /// The drop-ins as of the last reload.
     read: BTreeMap<PathBuf, String>,
-    /// What was asked for, with the drop-in that held then.
+    /// The requested jobs, each with the drop-in in effect.
     asked: Vec<(String, String)>,
     jobs: u32,
 }
@@ -106,7 +105,8 @@ impl Drop for Mock {
 }
 
 impl Mock {
-    /// With a socket and units below `folder`; `None`, said aloud, where there is no `dbus-daemon`.
+    /// Puts the socket and units under `folder`. Prints a note and returns `None` if there is no
+    /// `dbus-daemon`.
     pub(super) async fn start(folder: &Path) -> Option<Self> {
         let file = folder.join("bus.conf");
         fs::write(&file, BUS.replace("PLACE", folder.join("bus").to_str().unwrap())).unwrap();
@@ -140,7 +140,7 @@ impl Mock {
         self.state.lock().unwrap().units.insert(name.to_owned(), unit);
     }
 
-    /// What was asked for so far, each with the drop-in that held then.
+    /// Drains the requested jobs, each with the drop-in in effect.
     pub(super) fn asked(&self) -> Vec<(String, String)> {
         std::mem::take(&mut self.state.lock().unwrap().asked)
     }
@@ -149,7 +149,7 @@ impl Mock {
         fs::read_to_string(drop_in(&self.folder, name)).ok()
     }
 
-    /// It ends by itself.
+    /// Simulates a crash of the unit.
     pub(super) async fn end(&self, name: &str) {
         self.state.lock().unwrap().units.get_mut(name).unwrap().active = "failed";
         let changed =
@@ -264,7 +264,7 @@ impl Answering {
         match how {
             Jobs::AtOnce => {
                 end(Some(done));
-                // Jobs of others end all the time.
+                // Unrelated jobs complete all the time.
                 for other in 1..=OTHERS {
                     self.removed(job + 1000 * other, "other.service", "failed").await;
                 }

@@ -1,4 +1,4 @@
-//! Against a systemd of the test's own; a real one is in `tests/tests/deploy_systemd.rs`.
+//! Tests against a fake systemd. `tests/tests/deploy_systemd.rs` uses a real one.
 #![allow(clippy::unwrap_used)]
 
 use tasuki_core::{
