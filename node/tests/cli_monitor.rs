@@ -42,7 +42,7 @@ async fn a_monitor_is_suspended_and_resumed_and_its_recovery_is_tried() {
     // Nobody is there to be asked, and nothing happens.
     let unsaid = run(&["monitor", "fail", "app-watch"]).await;
     assert!(unsaid.code == Some(2) && unsaid.err.contains("TSK-1660"), "{unsaid:?}");
-    assert!(unsaid.err.contains("something wrong on kiki, and app may be restarted"), "{unsaid:?}");
+    assert!(unsaid.err.contains("a failure on kiki, and app may be restarted"), "{unsaid:?}");
     let failed = run(&["monitor", "fail", "app-watch", "--yes"]).await;
     assert!(failed.code == Some(0), "{failed:?}");
     let history = run(&["history", "app-watch"]).await;

@@ -61,13 +61,16 @@ async fn one_archive_has_all_servers_and_no_passwords() {
     let place = archive.display().to_string();
     let done = run(data.path(), &["log", "collect", "--output", &place]).await;
     assert_eq!((done.code, done.out.trim()), (Some(0), place.as_str()), "{done:?}");
-    assert!(done.err.contains("kiki: ") && done.err.contains("lala: what lala has is missing"), "{done:?}");
+    assert!(
+        done.err.contains("kiki: ") && done.err.contains("lala: the data of lala is missing"),
+        "{done:?}"
+    );
     assert!(done.err.contains("mimi: it has not joined yet"), "{done:?}");
     assert_eq!(read(&archive, "kiki/log/system.log"), "connects with ***\n");
     assert!(read(&archive, "kiki/config/cluster.toml").contains("PGPASSWORD = \"***\""));
     assert!(read(&archive, "kiki/state/status.json").contains("\"cluster\": \"demo\""));
     assert!(read(&archive, "kiki/history.txt").contains("operator root"));
-    assert!(read(&archive, "lala/missing.txt").contains("cannot be asked"));
+    assert!(read(&archive, "lala/missing.txt").contains("cannot be queried"));
     let list = Command::new("tar").arg("-xzOf").arg(&archive).output().unwrap();
     assert!(!String::from_utf8_lossy(&list.stdout).contains("hunter2"));
 
@@ -99,7 +102,7 @@ async fn clocks_are_shown_with_what_keeps_them() {
         [
             "SERVER CLOCK KEPT RIGHT BY",
             "kiki the others are compared with it chronyd",
-            "lala not known: cannot be asked"
+            "lala not known: cannot be queried"
         ]
     );
 }

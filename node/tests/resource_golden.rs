@@ -144,7 +144,7 @@ async fn types_are_shown_with_their_bases_and_attributes() {
     assert_eq!(shown.resources, ["Shop".into()]);
     golden("resource/type.txt", &(type_::one(&shown, false) + "\n"));
     let error = app.type_show(&viewer, &"webap".into()).await.unwrap_err();
-    assert_eq!(error.to_string(), "no resource type is called webap; did you mean webapp?");
+    assert_eq!(error.to_string(), "there is no resource type named webap; did you mean webapp?");
 }
 
 #[tokio::test]

@@ -85,7 +85,7 @@ async fn everybody_may_read_it_but_no_passwords() {
     let seen = async |role| {
         let by = Caller { name: "mei".into(), role };
         let Printed { lines, notes } = cluster.resource_log(&by, asked(None)).await.unwrap();
-        assert_eq!(notes, ["what lala may have of it is missing: lala cannot be asked"]);
+        assert_eq!(notes, ["any output on lala is missing: lala cannot be queried"]);
         assert!(lines.iter().all(|line| line.server.as_str() == "kiki" && line.unit.as_str() == "web"));
         lines.into_iter().map(|line| line.text).collect::<Vec<_>>()
     };

@@ -94,14 +94,14 @@ fn c5_what_cannot_be_an_area_is_named_and_left_alone_and_the_service_goes_on() {
     fs::write(&meta, vec![0; good.len()]).unwrap();
     let made = Command::new("mkfs.ext4").args(["-q", "-F"]).arg(&meta).status().unwrap();
     assert!(made.success());
-    refused("TSK-1823", "zeroes over its first 10 MB");
+    refused("TSK-1823", "zero its first 10 MB");
     // Something else has written over a part of it.
     fs::write(&meta, &good).unwrap();
     File::options().write(true).open(&meta).unwrap().write_all_at(&[0xee; 4096], 0).unwrap();
-    refused("TSK-1824", "zeroes over the first 10 MB");
+    refused("TSK-1824", "zero the first 10 MB");
     // Somebody else has the data area. It is looked at before the other one.
     let held = Flock::lock(File::open(&data).unwrap(), FlockArg::LockExclusive).unwrap();
-    refused("TSK-1821", "end who uses it");
+    refused("TSK-1821", "stop the processes that use it");
     fs::write(&meta, &good).unwrap();
     // Half as large as the other one.
     let file = File::options().read(true).write(true).open(&data).unwrap();
@@ -109,7 +109,7 @@ fn c5_what_cannot_be_an_area_is_named_and_left_alone_and_the_service_goes_on() {
     file.read_exact_at(&mut end, 16 << 20).unwrap();
     file.set_len(16 << 20).unwrap();
     drop(held);
-    refused("TSK-1826", "equally large");
+    refused("TSK-1826", "the same size");
     file.write_all_at(&end, 16 << 20).unwrap();
 
     // In order again, it is opened by itself and brought up to date.

@@ -79,7 +79,10 @@ fn new_keys_while_everything_runs() {
     await_stage(lala, "known");
     assert_eq!(keys(lala)["outside"], serde_json::json!(["mei"]));
     let why = kiki.tasuki(&["keys", "finish"]).unwrap();
-    assert!(String::from_utf8_lossy(&why.stderr).contains("these have no new one: mei"), "{why:?}");
+    assert!(
+        String::from_utf8_lossy(&why.stderr).contains("these clients have no new certificate: mei"),
+        "{why:?}"
+    );
 
     copy(Path::new(mei), Path::new(old));
     let certificate = || fs::read_to_string(Path::new(mei).join("mei.pem")).unwrap();

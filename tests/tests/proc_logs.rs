@@ -37,7 +37,7 @@ fn one_command_brings_the_logs_of_all_servers() {
         assert!(read(&format!("{server}/state/parts.txt")).contains("sync_monitor"));
         serde_json::from_str::<serde_json::Value>(&read(&format!("{server}/state/registry.json"))).unwrap();
     }
-    assert!(read("mimi/missing.txt").contains("what mimi has is missing"));
+    assert!(read("mimi/missing.txt").contains("the data of mimi is missing"));
     // Elsewhere the saved state answers what would follow.
     let state = into.join("kiki/state/plan.json").display().to_string();
     succeeded(&trio.servers[0].tasuki(&["plan", "--state", &state, "--server-down", "lala"]).unwrap())

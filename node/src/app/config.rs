@@ -44,7 +44,7 @@ pub struct Shown {
     pub config_json: String,
 }
 
-/// What a push did, or would do.
+/// The result of a push or a dry run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Push {
     /// The new revision; `None` after a dry run.

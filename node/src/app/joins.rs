@@ -29,7 +29,7 @@ pub struct Admission {
     pub members: Vec<Member>,
 }
 
-/// What a joining server presents.
+/// A server's request to join.
 #[derive(Clone)]
 pub struct JoinRequest {
     /// The token's public part.

@@ -51,7 +51,7 @@ pub struct Supposed {
 /// The forecast for a scenario.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Plan {
-    /// What would happen, in order.
+    /// The predicted steps, in order.
     pub steps: Vec<PlanStep>,
     /// Every affected group.
     pub interruptions: Vec<Interruption>,
@@ -82,7 +82,7 @@ pub struct PlanStep {
 /// The effect of a single failure.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MatrixRow {
-    /// What is lost: `server`, `cable` or `network`.
+    /// The kind of failure: `server`, `cable` or `network`.
     pub kind: String,
     pub loss: String,
     /// Servers that would be isolated.

@@ -22,7 +22,7 @@ pub struct Round {
     pub id: u64,
     /// When, by that server's clock.
     pub at: WallTime,
-    /// What it was about.
+    /// The object of the decisions.
     pub about: String,
     /// Its input was recorded, so it can be replayed.
     pub has_input: bool,
@@ -34,7 +34,7 @@ pub struct Round {
 pub struct DecisionLine {
     pub what: String,
     pub reason: String,
-    /// What it was computed from, as `key@revision`.
+    /// The revisions read, as `key@revision`.
     pub read: Vec<String>,
 }
 

@@ -49,7 +49,7 @@ pub struct ClusterStatus {
     pub leader: Option<ServerName>,
     /// The Raft term.
     pub term: Term,
-    /// What the loss of one more server would do.
+    /// The effect of losing one more server.
     pub survival: Survival,
     /// Servers by number.
     pub servers: Vec<ServerStatus>,
@@ -149,7 +149,7 @@ pub enum ServerState {
     Joined,
 }
 
-/// What a member does.
+/// A member's type.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum MemberKind {

@@ -66,7 +66,7 @@ impl App {
     /// One type with everything that it inherits.
     ///
     /// # Errors
-    /// When the caller may not, or there is no such type.
+    /// Not allowed, or no such type.
     pub async fn type_show(&self, by: &Caller, name: &TypeName) -> Result<TypeView, AppError> {
         by.must_be(Role::Viewer)?;
         let state = self.applied();

@@ -16,7 +16,7 @@ use tasuki_storage::registry::LeftOver;
 
 use crate::identity::Identity;
 
-/// What a recovery would do.
+/// The outcome that a recovery would have.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Plan {
     pub cluster: String,
@@ -34,13 +34,10 @@ pub struct Plan {
     pub witnesses: Vec<ServerName>,
     /// Servers that still respond.
     pub answer: Vec<String>,
-    /// What becomes of each group.
     pub groups: Vec<GroupPlan>,
-    /// What becomes of each mirrored disk.
     pub disks: Vec<DiskPlan>,
 }
 
-/// What becomes of a group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct GroupPlan {
     pub group: GroupName,
@@ -48,7 +45,7 @@ pub struct GroupPlan {
     pub outcome: Outcome,
 }
 
-/// What becomes of a group.
+/// The outcome for a group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "outcome", rename_all = "snake_case")]
 pub enum Outcome {
@@ -66,7 +63,7 @@ pub enum Outcome {
     },
 }
 
-/// What becomes of a mirrored disk.
+/// The outcome for a mirrored disk.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct DiskPlan {
     pub disk: VolumeName,

@@ -58,13 +58,13 @@ tasuki guard > /run/lala.log 2>&1 &
 await 60 'holds a lease' || return
 sleep 280
 mark "waits $(clock watch 5)"
-await 60 'this clock is led to that of kiki' || return
+await 60 'slewing the clock towards that of kiki' || return
 sleep 2 # the kernel begins with its next second
 mark "before $(clocks)"
 mark "led $(clock watch 30)"
 mark "after $(clocks)"
 clock keep || return
-await 20 'this clock is kept right by something that the kernel knows' || return
+await 20 'the clock is synchronised by something that the kernel knows' || return
 sleep 2 # and it goes on to the end of the second that it has begun
 mark "kept $(clock watch 5)"
 mark "observed $(clocks)"

@@ -21,7 +21,7 @@ const MOST_BYTES: usize = 2 << 20;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Printed {
     pub lines: Vec<PrintedLine>,
-    /// What is missing, and why: a sentence each.
+    /// Notes on missing output, one sentence each.
     pub notes: Vec<String>,
 }
 

@@ -36,7 +36,7 @@ pub struct ResourceView {
 /// One instance of a resource. A member of a group has exactly one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InstanceView {
-    /// What is started, stopped and moved: the instance's own unit, or the group it is in.
+    /// The unit that is started, stopped and moved: the instance's own, or its group.
     pub unit: GroupName,
     /// CARDINALITY_ID.
     pub number: u32,

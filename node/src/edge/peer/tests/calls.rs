@@ -106,14 +106,14 @@ async fn another_cluster_of_the_same_name_is_refused_on_both_sides() {
     let to = peer("kiki", &["127.0.0.1"], kiki.address.port());
     let error =
         peers_of(theirs.lala()).call(&to, PeerMethod::Vote, Bytes::new(), TTL).await.unwrap_err().to_string();
-    assert!(error.contains("its certificate is of another cluster (TSK-1111)"), "{error}");
+    assert!(error.contains("its certificate belongs to another cluster (TSK-1111)"), "{error}");
 
     // A client that trusts our authority, with a certificate of theirs.
     let stranger = theirs.kiki().issue_operator("aoi", Role::Admin, Duration::from_secs(3600)).unwrap().0;
     let tls = stranger.client_tls(&ours.kiki().ca_pem(), None);
     let status = raw_call(kiki.address, tls, ours.kiki().lineage().as_str()).await.unwrap_err();
     let text = crate::identity::explain_tls(&status).unwrap();
-    assert!(text.contains("our certificate is of another cluster"), "{text}");
+    assert!(text.contains("our certificate belongs to another cluster"), "{text}");
     assert_eq!(kiki.echo.calls(), 0);
 }
 
