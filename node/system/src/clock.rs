@@ -251,7 +251,7 @@ mod tests {
             (3600 - 9, 3600, 0, WasSet, "the same with the local time"),
             (0, 0, 90, WasSet, "timedatectl set-time sets both"),
             (40, 0, 0, WasSet, "a fast one is set back"),
-            (0, -90, 90, RunsAlike, "the time is set, and the battery clock is not"),
+            (0, -90, 90, RunsAlike, "the time is set, and the hardware clock is not"),
         ] {
             let wall = 100 * YEAR;
             let reading = |boot: i64, wall: i64, ahead: i64| Reading {

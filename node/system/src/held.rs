@@ -1,5 +1,5 @@
-//! A command that must not outlive the process that started it: this binary run once more, which asks the kernel for
-//! that and turns into the command. So nothing has to run between fork and exec.
+//! Runs a command that must not outlive its parent. This executable, run again, sets the parent-death signal
+//! and executes the command, so no code runs between fork and exec.
 
 use std::{ffi::OsString, io, os::unix::process::CommandExt, process::Command, process::ExitCode};
 
@@ -11,18 +11,17 @@ use nix::{
     unistd::getppid,
 };
 
-/// The hidden command of the binary that calls [`become_held`]; behind it the number of the process that starts it, and
-/// the command.
+/// The hidden subcommand that calls [`become_held`]. Its arguments are the parent's pid and the command.
 pub const HELD_COMMAND: &str = "__held";
 
-/// Becomes the command that `arguments` name. Returns when it cannot, as a shell would.
+/// Executes the command that `arguments` name. On failure, returns the exit code that a shell would.
 #[must_use]
 pub fn become_held(arguments: impl Iterator<Item = OsString>) -> ExitCode {
     let words: Vec<OsString> = arguments.collect();
     let [parent, program, arguments @ ..] = words.as_slice() else { return ExitCode::from(2) };
     // The supervisor of a job blocks all signals, and the mask is inherited.
     let asked = set_pdeathsig(Signal::SIGKILL).and_then(|()| SigSet::empty().thread_set_mask());
-    // It may have ended before that was asked.
+    // The parent may have exited before the signal was set.
     if asked.is_err() || parent.to_str() != Some(&getppid().to_string()) {
         return ExitCode::FAILURE;
     }

@@ -1,4 +1,4 @@
-//! Where on this server things are kept.
+//! The paths of a server's data directory and runtime directory.
 
 use std::{
     fs::{self, DirBuilder},
@@ -9,10 +9,10 @@ use std::{
 
 use tasuki_core::types::{SYSTEMD, TYPES};
 
-/// Makes a folder that only its owner may enter, and what is missing above it. One that is there stays as it is.
+/// Creates a directory with mode 0700, and its parents. An existing one keeps its mode.
 ///
 /// # Errors
-/// When it cannot be made.
+/// If it cannot be created.
 pub fn make_private(folder: &Path) -> io::Result<()> {
     if let Some(above) = folder.parent() {
         fs::create_dir_all(above)?;
@@ -23,7 +23,7 @@ pub fn make_private(folder: &Path) -> io::Result<()> {
     }
 }
 
-/// The folders of one server, shared by its guard and its node.
+/// The directories of one server, shared by its guard and its node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Layout {
     data_dir: PathBuf,
@@ -32,19 +32,19 @@ pub struct Layout {
 }
 
 impl Layout {
-    /// Opens both folders and makes what is missing below them.
+    /// Opens both directories, and creates what is missing.
     ///
-    /// The run folder should be in memory (`/run`): the guard writes the lease's end there and
-    /// must not wait for a disk.
+    /// The runtime directory should be in memory (`/run`): the guard writes the lease expiry there, and must
+    /// not wait for a disk.
     ///
     /// # Errors
-    /// When a folder cannot be made.
+    /// If a directory cannot be created.
     pub fn open(data_dir: &Path, run_dir: &Path) -> io::Result<Self> {
         make_private(data_dir)?;
         fs::create_dir_all(run_dir)?;
         let (data_dir, run_dir) = (data_dir.canonicalize()?, run_dir.canonicalize()?);
-        // Unique on this machine while it is up, which is as long as processes live; a copy of
-        // the data folder is another instance.
+        // Unique on this machine until it reboots, which no process survives. A copy of the data directory is
+        // another instance.
         let folder = fs::metadata(&data_dir)?;
         let instance = format!("{:x}-{:x}", folder.dev(), folder.ino());
         let layout = Self { data_dir, run_dir, instance };
@@ -60,25 +60,25 @@ impl Layout {
         own.into_iter().chain(by_table.map(|of| self.records_of(of.name))).try_for_each(fs::create_dir_all)
     }
 
-    /// What survives a boot.
+    /// State that survives a reboot.
     #[must_use]
     pub fn data_dir(&self) -> &Path {
         &self.data_dir
     }
 
-    /// What is of this boot only.
+    /// State of this boot only.
     #[must_use]
     pub fn run_dir(&self) -> &Path {
         &self.run_dir
     }
 
-    /// Names this server's processes among those of other servers on the same machine.
+    /// Distinguishes this server's processes from those of other servers on the same machine.
     #[must_use]
     pub fn instance(&self) -> &str {
         &self.instance
     }
 
-    /// Where programs run: their control group.
+    /// The file that names this server's cgroup.
     #[must_use]
     pub fn confinement(&self) -> PathBuf {
         self.run_dir.join("confinement")
@@ -102,7 +102,7 @@ impl Layout {
         self.run_dir.join("disks")
     }
 
-    /// Records of what is up of a type that is a table.
+    /// Records of running resources of a table-defined type.
     #[must_use]
     pub fn records_of(&self, type_name: &str) -> PathBuf {
         self.run_dir.join("typed").join(type_name)
@@ -114,32 +114,32 @@ impl Layout {
         self.records_of(SYSTEMD)
     }
 
-    /// Without this file systemd starts none of them: the guard takes it away at a lease's end, before a start
-    /// that was still to come.
+    /// systemd starts those services only while this file exists. The guard removes it at lease expiry, which
+    /// blocks a queued start.
     #[must_use]
     pub fn unit_permit(&self) -> PathBuf {
         self.unit_records().join("permitted")
     }
 
-    /// Captured output of programs, as this boot's programs printed it.
+    /// Captured output of programs in this boot.
     #[must_use]
     pub fn logs(&self) -> PathBuf {
         self.run_dir.join("log")
     }
 
-    /// What programs printed, with times; survives a boot.
+    /// Timestamped output of programs, which survives a reboot.
     #[must_use]
     pub fn output(&self) -> PathBuf {
         self.data_dir.join("output")
     }
 
-    /// The lease's end, for a guard that starts again.
+    /// The lease expiry, for a restarted guard.
     #[must_use]
     pub fn lease(&self) -> PathBuf {
         self.run_dir.join("lease")
     }
 
-    /// The node's process, for a guard that starts again.
+    /// The node's process id, for a restarted guard.
     #[must_use]
     pub fn node_process(&self) -> PathBuf {
         self.run_dir.join("node")
@@ -167,7 +167,7 @@ mod tests {
         Layout::open(&data, &folder.path().join("run")).unwrap();
         assert_eq!(mode(&data), 0o700);
         assert_ne!(mode(&folder.path().join("lib")), 0o700, "what is above it is for others too");
-        // Whoever has chosen another mode keeps it.
+        // An existing mode is kept.
         fs::set_permissions(&data, Permissions::from_mode(0o750)).unwrap();
         make_private(&data).unwrap();
         assert_eq!(mode(&data), 0o750);

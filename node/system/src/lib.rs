@@ -1,28 +1,28 @@
-//! What Tasuki asks of the kernel of one server: clocks, priorities, processes, addresses, and
-//! the guard process.
+//! Tasuki's interface to one server's kernel: clocks, priorities, processes, addresses, and the guard
+//! process.
 //!
-//! Nothing here knows of a cluster. The guard and what it calls are synchronous and need nothing
-//! of the node; the node's own calls are asynchronous where they wait.
+//! This crate knows nothing of the cluster. The guard and the code that it calls are synchronous and
+//! independent of the node. The node's own calls are asynchronous where they wait.
 //!
-//! | module | what it is for |
+//! | module | purpose |
 //! |---|---|
-//! | [`layout`] | where on this server things are kept |
-//! | [`clock`] | the boot clock, and noticing that it jumped (R38) |
-//! | [`wall_clock`] | leading the clock that people read, slowly |
+//! | [`layout`] | paths in the data and runtime directories |
+//! | [`clock`] | the boot clock, and detection of clock jumps (R38) |
+//! | [`wall_clock`] | slewing the wall clock |
 //! | [`scheduling`] | real-time priority and locked memory, as far as permitted |
-//! | [`confinement`] | keeping a resource's processes together, so that all of them can be killed |
+//! | [`confinement`] | tracking a resource's processes, so that all can be killed |
 //! | [`exec`] | starting and stopping programs in their confinement |
-//! | [`printed`] | what programs print, as a terminal may have it |
-//! | [`held`] | a command that ends with whoever started it |
+//! | [`printed`] | sanitising untrusted text for terminals |
+//! | [`held`] | a command that dies with its parent |
 //! | [`job`] | the process tree of `tasuki lock` |
-//! | [`fence`] | devices that make sure that another server has stopped |
-//! | [`records`] | what runs here, for a node that starts again |
-//! | [`scsi`] | commands that disks take
-//! | [`address`] | floating addresses |
-//! | [`echo`] | whether an address answers |
-//! | [`patience`] | time-outs that count only while this process runs |
-//! | [`guard`] | the process that holds the lease's end |
-//! | [`log`] | what long-running processes say, for whoever keeps it |
+//! | [`fence`] | fencing devices |
+//! | [`records`] | records of running resources, for a restarted node |
+//! | [`scsi`] | SCSI commands |
+//! | [`address`] | floating IP addresses |
+//! | [`echo`] | ICMP ping |
+//! | [`patience`] | timeouts that count only while this process runs |
+//! | [`guard`] | the process that enforces lease expiry |
+//! | [`log`] | logging for the long-running processes |
 
 pub mod address;
 pub mod clock;

@@ -1,5 +1,4 @@
-//! The log of the long-running processes, on stderr, for whoever keeps the output of the service.
-//! `TASUKI_LOG` says how much.
+//! Logging to stderr for the long-running processes. `TASUKI_LOG` sets the filter.
 
 use std::{
     collections::HashMap,
@@ -18,31 +17,32 @@ use tracing::{Level, Metadata, callsite::Identifier};
 use tracing_subscriber::{EnvFilter, fmt::MakeWriter};
 
 const DEFAULT: &str = "info,openraft=error,ractor=off";
-/// A pipe that is ready takes at least so many bytes without waiting.
+/// A writable pipe accepts at least this many bytes without blocking.
 const AT_ONCE: usize = 4096;
 /// One statement of the guard may log this many lines in a row, and then one in each [`REFILL`].
 const BURST: u32 = 20;
 const REFILL: Duration = Duration::from_secs(5);
 
-/// What is written.
+/// The filter from `TASUKI_LOG`, or the default.
 #[must_use]
 pub fn filter() -> EnvFilter {
     EnvFilter::try_from_env("TASUKI_LOG").unwrap_or_else(|_| EnvFilter::new(DEFAULT))
 }
 
-/// For the guard: a line that nobody takes is dropped. Whoever reads the log may be stopped, or wait
-/// for a disk; the lease's end does not wait for them (R10).
+/// The guard's log, which drops lines instead of blocking. The reader may be stopped or waiting for a disk,
+/// and lease expiry must not wait for it (R10).
 pub fn without_waiting() {
     let log = tracing_subscriber::fmt()
         .with_env_filter(filter())
         .with_ansi(io::stderr().is_terminal())
         .with_target(false)
         .with_writer(RateLimited::new(Weighed::new(|| Lossy(io::stderr()))));
-    // An error says that somebody else, a test for example, keeps the log already.
+    // An error means that a subscriber is installed already, as in a test.
     let _ = log.try_init();
 }
 
-/// Tells systemd's journal how much a line weighs, so that `journalctl -p warning` finds it. Nobody else is told.
+/// Prefixes each line with its syslog priority if stderr is the journal, so that `journalctl -p warning`
+/// works.
 pub struct Weighed<M> {
     make: M,
     journal: bool,
@@ -52,7 +52,7 @@ impl<M> Weighed<M> {
     /// For lines that go to stderr.
     #[must_use]
     pub fn new(make: M) -> Self {
-        // systemd names the stream that it gives a service: its device and its inode.
+        // systemd identifies the journal stream by device and inode.
         let stream = fstat(io::stderr()).map(|stream| format!("{}:{}", stream.st_dev, stream.st_ino));
         Self { make, journal: stream.is_ok_and(|stream| env::var("JOURNAL_STREAM") == Ok(stream)) }
     }
@@ -81,7 +81,7 @@ fn weight(level: Level) -> &'static str {
     }
 }
 
-/// Takes a whole line at once, as events are written.
+/// Expects one whole line per write, as `tracing` sends it.
 pub struct WeighedWriter<W> {
     before: &'static str,
     to: W,
@@ -92,7 +92,7 @@ impl<W: Write> Write for WeighedWriter<W> {
         if self.before.is_empty() {
             return self.to.write(line);
         }
-        // In one piece: lines of other threads come in between otherwise.
+        // One write, or other threads' lines could interleave.
         self.to.write_all(&[self.before.as_bytes(), line].concat())?;
         Ok(line.len())
     }
@@ -177,7 +177,7 @@ impl<W: Write + AsFd> Write for Lossy<W> {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         let mut ready = [PollFd::new(self.0.as_fd(), PollFlags::POLLOUT)];
         if poll(&mut ready, PollTimeout::ZERO) == Ok(1) {
-            // What comes of it does not matter either: there is nowhere to say so.
+            // There is nowhere to report a failure.
             let _ = self.0.write(&line[..line.len().min(AT_ONCE)]);
         }
         Ok(line.len())

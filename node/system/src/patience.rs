@@ -1,5 +1,5 @@
-//! Time-outs for looks at others. What was not scheduled, or stood still with its machine, has learnt nothing
-//! meanwhile: that time is not the others'.
+//! Timeouts for health checks. Time in which this process was not scheduled, or its machine was paused, does
+//! not count against the target.
 
 use std::{
     cell::RefCell,
@@ -13,17 +13,16 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-/// The time is counted in steps like this one, and of a longer one only as much as twice that.
+/// Time is counted in steps of this length. A delayed step counts for at most twice as much.
 const STEP: Duration = Duration::from_millis(100);
 
 thread_local! {
-    /// Tells all who wait on this thread that a step has passed. A timer for each would wake the thread for each,
-    /// also for those that are over long before.
+    /// One shared tick per thread. A timer per waiter would wake the thread for each, even for those that
+    /// finished long before.
     static STEPS: RefCell<Weak<watch::Sender<()>>> = const { RefCell::new(Weak::new()) };
 }
 
-/// What comes of `work` within `limit`; nothing when it takes longer. Only time in which this process could
-/// run counts.
+/// The result of `work`, or `None` after `limit`. Only time in which this process could run counts.
 pub async fn within<T>(limit: Duration, work: impl Future<Output = T>) -> Option<T> {
     let mut work = pin!(work);
     let mut spent = Duration::ZERO;
@@ -41,7 +40,7 @@ pub async fn within<T>(limit: Duration, work: impl Future<Output = T>) -> Option
     }
 }
 
-/// One step, of which nothing more than this is `left`.
+/// Waits for the next tick, or for `left` if that is at most a step.
 async fn step(left: Duration) {
     if left <= STEP {
         return sleep(left).await;
@@ -84,7 +83,7 @@ mod tests {
         assert_eq!(within(Duration::ZERO, async { 7 }).await, Some(7));
     }
 
-    /// One answer needs two turns of this process, which does not run for a minute before the first.
+    /// The work needs two turns of this process, which is paused for a minute before the first.
     #[tokio::test(start_paused = true)]
     async fn time_in_which_this_process_stood_still_does_not_count() {
         let (tell, told) = oneshot::channel();

@@ -1,7 +1,7 @@
-//! What programs print, and whatever else comes from outside, as a terminal may have it.
+//! Sanitises program output and other untrusted text for terminals.
 
-/// The same text without what would steer a terminal: that is written out. Colours are taken out, or left where
-/// they are wanted. Tabs and ends of lines stay, and so does every letter.
+/// Escapes control characters, except tabs and line ends. Colour sequences are removed, unless `with_colours`
+/// is set and they are legible.
 #[must_use]
 pub fn harmless(text: &str, with_colours: bool) -> String {
     let mut harmless = String::with_capacity(text.len());
@@ -27,7 +27,7 @@ pub fn harmless(text: &str, with_colours: bool) -> String {
     harmless
 }
 
-/// What a text begins with, if that only says how letters look: `ESC [ 1 ; 31 m`.
+/// The SGR sequence at the start of `text`, if any: `ESC [ 1 ; 31 m`.
 fn colour(text: &str) -> Option<&str> {
     const BEGIN: &str = "\u{1b}[";
     let parameters = text.strip_prefix(BEGIN)?;
@@ -35,7 +35,7 @@ fn colour(text: &str) -> Option<&str> {
     parameters[end..].starts_with('m').then(|| &text[..BEGIN.len() + end + 1])
 }
 
-/// Letters can look like their background too.
+/// Excludes colours that could hide text against the background.
 fn is_legible(colour: &str) -> bool {
     let parameters = &colour[2..colour.len() - 1];
     parameters

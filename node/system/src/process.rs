@@ -1,5 +1,4 @@
-//! Processes of this machine, named so that a later process with the same number is not mistaken
-//! for them.
+//! Processes of this machine, identified so that a reused pid is not mistaken for them.
 
 use std::{
     fs, io,
@@ -14,54 +13,49 @@ use tasuki_core::time::Timestamp;
 
 use crate::clock;
 
-/// A process: its number and when it started (clock ticks since boot, `/proc/PID/stat`).
+/// A process: its pid and its start time (clock ticks since boot, `/proc/PID/stat`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProcessId {
-    /// Its number.
     pub pid: i32,
-    /// When it started.
     pub start_time: u64,
 }
 
 /// What `/proc/PID/stat` says of a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stat {
-    /// The process.
     pub id: ProcessId,
-    /// Its parent's number.
+    /// Its parent's pid.
     pub parent: i32,
-    /// Its session.
     pub session: i32,
-    /// It has ended and waits to be reaped.
+    /// It is a zombie.
     pub ended: bool,
 }
 
 impl ProcessId {
-    /// The process that has this number now.
+    /// The process that has this pid now.
     #[must_use]
     pub fn of(pid: i32) -> Option<Self> {
         stat(pid).map(|stat| stat.id)
     }
 
-    /// The same by the boot clock, to a hundredth of a second.
+    /// Its start time on the boot clock, to a hundredth of a second.
     #[must_use]
     pub fn began(&self) -> Timestamp {
-        /// `USER_HZ`, in which the kernel tells programs such times on every machine.
+        /// `USER_HZ` is 100.
         const TICK: u64 = 1_000_000_000 / 100;
         Timestamp(self.start_time.saturating_mul(TICK))
     }
 
-    /// A descriptor of exactly this process, if it is there and has not ended.
+    /// A pidfd of exactly this process, if it is alive.
     #[must_use]
     pub fn open(&self) -> Option<OwnedFd> {
         let fd = pidfd_open(Pid::from_raw(self.pid)?, PidfdFlags::NONBLOCK).ok()?;
-        // Looked at after opening: from here on the number cannot be given to another process
-        // without the descriptor telling them apart.
+        // Checked after opening: from here on the pidfd is not affected by pid reuse.
         let now = stat(self.pid)?;
         (now.id == *self && !now.ended).then_some(fd)
     }
 
-    /// Sends a signal to exactly this process; that it has ended is no error.
+    /// Signals exactly this process, unless it has exited.
     pub fn signal(&self, signal: Signal) {
         if let Some(fd) = self.open() {
             let _ended_meanwhile = pidfd_send_signal(fd, signal);
@@ -76,13 +70,13 @@ pub fn stat(pid: i32) -> Option<Stat> {
 }
 
 fn parse_stat(pid: i32, text: &str) -> Option<Stat> {
-    // The command's name stands in brackets and may hold anything, brackets too.
+    // The command name is in parentheses, and may contain them too.
     let fields: Vec<&str> = text.get(text.rfind(')')? + 1..)?.split_ascii_whitespace().collect();
     Some(Stat {
         id: ProcessId { pid, start_time: fields.get(19)?.parse().ok()? },
         parent: fields.get(1)?.parse().ok()?,
         session: fields.get(3)?.parse().ok()?,
-        // A first thread that has ended is a zombie while others of its process still live.
+        // An exited main thread is a zombie while other threads still run.
         ended: match *fields.first()? {
             "Z" => fields.get(17)?.parse::<u32>().ok()? <= 1,
             state => state == "X",
@@ -111,14 +105,14 @@ pub fn wait_for_an_end(processes: &[OwnedFd], millis: u16) {
     let _either_way_the_caller_looks = poll(&mut waiting, PollTimeout::from(millis));
 }
 
-/// Whether a process has ended, also one that nobody has collected yet.
+/// Whether a process has exited, reaped or not.
 #[must_use]
 pub fn has_ended(process: &OwnedFd) -> bool {
     poll(&mut [PollFd::new(process.as_fd(), PollFlags::POLLIN)], PollTimeout::ZERO)
         .is_ok_and(|ready| ready > 0)
 }
 
-/// It, its children, and theirs.
+/// `root` and all its descendants.
 #[must_use]
 pub fn descendants(processes: &[Stat], root: i32) -> Vec<ProcessId> {
     let mut found: Vec<ProcessId> =
@@ -154,8 +148,8 @@ pub(crate) fn kill_all(
     }
 }
 
-/// Kills all that descends from a process, with what that starts meanwhile. The process has to be the parent of whatever loses
-/// its own (child subreaper), or that is not found.
+/// Kills all descendants of a process, including those forked meanwhile. The process must be a child
+/// subreaper, or orphans are missed.
 pub fn kill_below(root: i32) {
     let deadline = clock::now() + Duration::from_secs(10);
     let _they_end_when_the_kernel_lets_them = kill_all(deadline, |all| below(all, root));

@@ -1,4 +1,4 @@
-//! Waiting in the runtime for a descriptor.
+//! Registers descriptors with the tokio runtime.
 #![allow(unsafe_code)] // tokio offers it only with a promise about the descriptor
 
 use std::{io, os::fd::OwnedFd};

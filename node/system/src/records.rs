@@ -1,8 +1,8 @@
-//! What runs on this server, one small file each, for a node or a guard that starts again.
+//! Records of the resources that run on this server, one small file each, for a restarted node or guard.
 //!
-//! A record is written *before* its effect, so that nothing runs without one; a record without
-//! its effect is harmless. Records of another boot are void. Nothing is synced: the folder is of
-//! one boot, and a killed process loses no write.
+//! A record is written *before* its effect, so that nothing runs without one; a record without its effect is
+//! harmless. Records of another boot are void. Nothing is synced: the directory lasts for one boot, and a
+//! killed process loses no write.
 
 use std::{
     collections::BTreeMap,
@@ -26,15 +26,12 @@ pub struct Record<T> {
     /// The version of its format.
     #[serde(default)]
     pub format: Format,
-    /// The group.
     pub group: GroupName,
-    /// The resource.
     pub resource: ResourceName,
-    /// The ownership it runs under.
+    /// The epoch of the ownership that it runs under.
     pub epoch: Epoch,
-    /// The boot it is of.
+    /// The boot in which it was written.
     pub boot: BootId,
-    /// What there is to know.
     pub content: T,
 }
 
@@ -44,42 +41,39 @@ pub struct Record<T> {
 pub enum Phase {
     /// The start command has not ended yet (or, asynchronous: has not been executed yet).
     Starting,
-    /// It is up.
     Up,
 }
 
-/// What is known of a program.
+/// The record of a program.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExecRecord {
-    /// How far its start has come.
     pub phase: Phase,
-    /// The start command must end with 0 before it counts as up.
+    /// The start command must exit with 0 before it counts as up.
     pub wait: bool,
-    /// Its start command.
+    /// The process of its start command.
     pub process: Option<ProcessId>,
-    /// Whether its start command, which has ended, left anything that runs. Where it left nothing, only
-    /// its stop command can undo what it did, and say so. Not known of what is still starting, and of
-    /// what an older version started.
+    /// Whether its finished start command left any process. If not, only its stop command can undo the start
+    /// and confirm that. `None` while it is starting, or if an older version started it.
     #[serde(default)]
     pub left: Option<bool>,
-    /// What the guard does with it when the lease ends.
+    /// The guard's action at lease expiry.
     #[serde(default)]
     pub at_lease_end: AtLeaseEnd,
 }
 
-/// What an agent has set up here that no process holds: an address, a mount. Running its command ends it.
+/// The command that undoes an agent's effects that no process holds, such as an address or a mount.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Undo {
     /// Program and arguments.
     pub command: Vec<String>,
     /// Its whole environment.
     pub environment: BTreeMap<String, String>,
-    /// Nothing of it outlives its programs: once these have been killed there is nothing to undo.
+    /// It consists only of processes: once they are killed, there is nothing to undo.
     #[serde(default)]
     pub only_programs: bool,
 }
 
-/// A folder of records of one kind.
+/// A directory of records of one kind.
 #[derive(Clone, Debug)]
 pub struct Records<T> {
     folder: PathBuf,
@@ -94,10 +88,10 @@ impl<T: Serialize + DeserializeOwned> Records<T> {
         Self { folder, boot, kind: PhantomData }
     }
 
-    /// Writes a record, whole or not at all.
+    /// Writes a record atomically.
     ///
     /// # Errors
-    /// When it cannot be written.
+    /// If it cannot be written.
     pub fn write(
         &self,
         group: &GroupName,
@@ -130,7 +124,7 @@ impl<T: Serialize + DeserializeOwned> Records<T> {
     /// All records of this boot.
     ///
     /// # Errors
-    /// When the folder cannot be read. A record that cannot be read is left out, with a warning.
+    /// If the directory cannot be read. An unreadable record is skipped with a warning.
     pub fn all(&self) -> io::Result<Vec<Record<T>>> {
         let mut records = Vec::new();
         for entry in fs::read_dir(&self.folder)? {

@@ -1,12 +1,10 @@
-//! Priority, locked memory and protection from the OOM killer, as far as permitted: so that guard and node run
-//! in time on a machine that is busy or short of memory.
+//! Priority, locked memory and protection from the OOM killer, as far as permitted, so that guard and node
+//! keep their deadlines on a machine that is busy or short of memory.
 //!
-//! The guard, one thread that waits for nobody, has real-time priority, and so has the node's thread for
-//! leases. The node's other threads must not:
-//! the store spins on locks that threads of ordinary priority hold, and a real-time thread that
-//! spins on every core keeps them from ever letting go. They have nice values, which Linux compares
-//! only within one session where it groups tasks by session (`sched_autogroup`): so the session gets
-//! the same, if it is the guard's own.
+//! The single-threaded guard and the node's lease thread have real-time priority. The node's other threads
+//! must not: the store spins on locks that ordinary threads hold, and real-time threads spinning on every
+//! core would starve those. They get nice values instead. With `sched_autogroup`, Linux compares nice values
+//! only within a session, so the session gets the same value if the guard leads it.
 
 use std::{
     fs, io,
@@ -41,7 +39,7 @@ pub const NODE_OOM_SCORE: i32 = -900;
 /// Set by the handler of SIGXCPU.
 static DEMOTED: AtomicBool = AtomicBool::new(false);
 
-/// What was permitted.
+/// What [`prefer_in_time`] obtained.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Achieved {
     /// `SCHED_RR`; children start with ordinary priority.
@@ -50,20 +48,19 @@ pub struct Achieved {
     pub locked_memory: bool,
 }
 
-/// Asks for both; takes what is permitted.
+/// Requests real-time priority and locked memory.
 #[must_use]
 pub fn prefer_in_time() -> Achieved {
-    // Above whatever a program of root's gives itself: a lease's end waits for none of them.
+    // The highest priority, so that no program of root's can delay lease expiry.
     let real_time = [HIGHEST, LOWEST].into_iter().any(real_time);
     Achieved { real_time, locked_memory: lock_memory() }
 }
 
-/// Asks for a large share of the processor for the session that this process leads: whatever whole
-/// sessions run beside it, its threads go first. Programs that are started for resources have sessions
-/// of their own. Whoever leads no session (a guard that was started by hand) leaves it as it is.
+/// Raises the CPU share of this process's session, if it leads one, and returns whether it does. Resources
+/// run in their own sessions. A guard that was started by hand leads none.
 ///
 /// # Errors
-/// When that is not permitted, or the kernel does not group tasks by session.
+/// If that is not permitted, or the kernel has no autogroups.
 pub fn session_in_time() -> io::Result<bool> {
     let leads = getsid(None).is_ok_and(|session| session == getpid());
     if leads {
@@ -72,8 +69,8 @@ pub fn session_in_time() -> io::Result<bool> {
     Ok(leads)
 }
 
-/// Asks for a process with threads of its own: memory stays where it is once it was touched (a lock
-/// on everything would fill every thread's stack). Its threads ask for priority one by one.
+/// Locks pages as they are touched, for a multithreaded process, where locking everything would fill every
+/// thread's stack. Its threads request priority individually.
 #[must_use]
 pub fn keep_touched_memory() -> bool {
     use rustix::mm::{MlockAllFlags, mlockall};
@@ -81,8 +78,8 @@ pub fn keep_touched_memory() -> bool {
     may_lock() && mlockall(flags).is_ok()
 }
 
-/// A large share of the processor for this thread, if permitted; not inherited by threads and
-/// children. It goes first when it wakes, and still lets others finish what it waits for.
+/// Raises this thread's CPU share, if permitted. New threads and children do not inherit it. The thread runs
+/// first when it wakes, without starving those that it waits for.
 pub fn thread_in_time() -> bool {
     kernel::schedule(Policy::Ordinary).is_ok() && setpriority_process(None, THREAD_NICE).is_ok()
 }
@@ -157,7 +154,7 @@ enum Policy {
     Ordinary,
 }
 
-/// The calls that no safe binding offers.
+/// System calls without a safe binding.
 #[allow(unsafe_code)]
 mod kernel {
     use std::sync::atomic::Ordering;
@@ -182,7 +179,7 @@ mod kernel {
         unsafe { signal(Signal::SIGXCPU, SigHandler::Handler(demote)) }.map(drop)
     }
 
-    /// Sets this thread's policy, which its children do not inherit, and neither a low nice value.
+    /// Sets this thread's policy. Its children inherit neither that nor a negative nice value.
     pub(super) fn schedule(policy: Policy) -> nix::Result<()> {
         let (policy, priority) = match policy {
             Policy::RoundRobin(priority) => (libc::SCHED_RR, priority),

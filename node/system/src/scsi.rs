@@ -1,9 +1,8 @@
-//! The SCSI-3 commands for persistent reservations (SPC-4, 6.15 and 6.16) and for whether a disk is ready, and how
-//! they reach one.
+//! SCSI commands through `SG_IO`: persistent reservations (SPC-4, 6.15 and 6.16) and TEST UNIT READY.
 
 use std::{fmt, fs::File, io, os::fd::AsRawFd, time::Duration};
 
-/// Write Exclusive, Registrants Only: every registered server may write, nobody else.
+/// Write Exclusive, Registrants Only: only registered servers may write.
 pub(crate) const WRITE_EXCLUSIVE_REGISTRANTS_ONLY: u8 = 5;
 
 const PERSISTENT_RESERVE_IN: u8 = 0x5e;
@@ -14,13 +13,13 @@ const OUT_LENGTH: u8 = 24;
 
 /// A disk that takes SCSI commands.
 pub(crate) trait Disk {
-    /// A command that answers with data; says how much came.
+    /// A data-in command. Returns the number of bytes received.
     fn ask(&mut self, command: [u8; 10], answer: &mut [u8]) -> Result<usize, ScsiError>;
-    /// A command that is given data.
+    /// A data-out command.
     fn tell(&mut self, command: [u8; 10], data: &[u8]) -> Result<(), ScsiError>;
 }
 
-/// How a command ended, other than well.
+/// Why a command failed.
 #[derive(Debug)]
 pub(crate) enum ScsiError {
     /// Another server's reservation or registration is in the way.
@@ -37,7 +36,7 @@ impl fmt::Display for ScsiError {
             Self::Conflict => f.write_str("reservation conflict"),
             Self::Sense(5, code, qualifier) => write!(
                 f,
-                "the disk does not know this command (sense 5/{code:02x}/{qualifier:02x}): it has no \
+                "the disk does not support this command (sense 5/{code:02x}/{qualifier:02x}): it has no \
                  persistent reservations"
             ),
             Self::Sense(key, code, qualifier) => {
@@ -48,24 +47,24 @@ impl fmt::Display for ScsiError {
     }
 }
 
-/// The questions of PERSISTENT RESERVE IN.
+/// Service actions of PERSISTENT RESERVE IN.
 #[derive(Clone, Copy)]
 enum Question {
     Keys = 0,
     Reservation = 1,
 }
 
-/// The orders of PERSISTENT RESERVE OUT.
+/// Service actions of PERSISTENT RESERVE OUT.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Order {
-    /// Another key in the place of the own one; refused where that is not registered over this path.
+    /// Replaces our key. Refused if that is not registered on this path.
     Register = 0,
     Reserve = 1,
     PreemptAndAbort = 5,
     RegisterAndIgnoreExistingKey = 6,
 }
 
-/// Who holds a reservation.
+/// A reservation: its holder's key and its type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Held {
     pub(crate) key: u64,
@@ -86,7 +85,7 @@ fn command_out(order: Order) -> [u8; 10] {
     [PERSISTENT_RESERVE_OUT, order as u8, kind, 0, 0, 0, 0, 0, OUT_LENGTH, 0]
 }
 
-/// Our own key, the key that the order is about, and whether it outlasts the disk's loss of power.
+/// The parameter list: our key, the service action key, and whether to persist through a power loss (APTPL).
 fn parameters(own: u64, other: u64, through_power_loss: bool) -> [u8; OUT_LENGTH as usize] {
     let mut data = [0; OUT_LENGTH as usize];
     data[..8].copy_from_slice(&own.to_be_bytes());
@@ -95,13 +94,13 @@ fn parameters(own: u64, other: u64, through_power_loss: bool) -> [u8; OUT_LENGTH
     data
 }
 
-/// The keys that are registered; one comes as often as its server has paths.
+/// The registered keys. A key appears once per path.
 pub(crate) fn keys(disk: &mut impl Disk) -> Result<Vec<u64>, ScsiError> {
     let answer = ask(disk, Question::Keys)?;
     Ok(answer.chunks_exact(8).map(number).collect())
 }
 
-/// Who holds the reservation, if there is one.
+/// The current reservation, if any.
 pub(crate) fn reservation(disk: &mut impl Disk) -> Result<Option<Held>, ScsiError> {
     let answer = ask(disk, Question::Reservation)?;
     let (Some(key), Some(kind)) = (answer.get(..8), answer.get(13)) else { return Ok(None) };
@@ -112,28 +111,28 @@ fn number(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0, |number, byte| number << 8 | u64::from(*byte))
 }
 
-/// What follows the header of an answer: generation and length.
+/// Sends PERSISTENT RESERVE IN, and returns the data after the header.
 fn ask(disk: &mut impl Disk, question: Question) -> Result<Vec<u8>, ScsiError> {
     let mut answer = vec![0; usize::from(IN_LENGTH)];
     let came = attentive(|| disk.ask(command_in(question), &mut answer))?;
     answer.truncate(came);
     let header =
-        answer.get(..8).ok_or_else(|| ScsiError::Transport("the disk's answer is cut off".into()))?;
+        answer.get(..8).ok_or_else(|| ScsiError::Transport("the disk's response is truncated".into()))?;
     let length = usize::try_from(number(&header[4..8])).unwrap_or(usize::MAX);
     let length = length.min(answer.len() - 8);
     Ok(answer[8..8 + length].to_vec())
 }
 
-/// Gives one order.
+/// Sends PERSISTENT RESERVE OUT.
 pub(crate) fn order(disk: &mut impl Disk, order: Order, own: u64, other: u64) -> Result<(), ScsiError> {
     let (own, other) = match order {
-        // The old key is ignored, the new one is the one that the order is about.
+        // The old key is ignored, and the new one is the service action key.
         Order::RegisterAndIgnoreExistingKey => (0, own),
         _ => (own, other),
     };
     let registers = matches!(order, Order::Register | Order::RegisterAndIgnoreExistingKey);
     match attentive(|| disk.tell(command_out(order), &parameters(own, other, registers))) {
-        // A disk that cannot remember through a power loss forgets us, and we register again.
+        // Retry without APTPL. Such a disk forgets us at a power loss, and we register again.
         Err(ScsiError::Sense(5, 0x26, _)) if registers => {
             attentive(|| disk.tell(command_out(order), &parameters(own, other, false)))
         }
@@ -141,10 +140,10 @@ pub(crate) fn order(disk: &mut impl Disk, order: Order, own: u64, other: u64) ->
     }
 }
 
-/// Whether a disk is ready (TEST UNIT READY). One that another server has for itself is.
+/// Sends TEST UNIT READY. A disk that another server has reserved counts as ready.
 ///
 /// # Errors
-/// What the disk says instead, or why it cannot be asked.
+/// The disk's error, or why the command could not be sent.
 pub fn ready(disk: File, limit: Duration) -> Result<(), String> {
     let limit_ms = u32::try_from(limit.as_millis()).unwrap_or(u32::MAX);
     let mut disk = RealDisk { file: disk, limit_ms };
@@ -154,7 +153,7 @@ pub fn ready(disk: File, limit: Duration) -> Result<(), String> {
     }
 }
 
-/// Repeats what a unit attention interrupted: the disk only wanted to be heard first.
+/// Retries a command that ended with a unit attention.
 fn attentive<T>(mut command: impl FnMut() -> Result<T, ScsiError>) -> Result<T, ScsiError> {
     for _ in 0..5 {
         match command() {
@@ -187,7 +186,7 @@ impl Disk for RealDisk {
     }
 }
 
-/// What the kernel says of a command that was sent.
+/// The result of `SG_IO`.
 struct Done {
     status: u8,
     host: u16,
@@ -202,7 +201,7 @@ fn judge(done: io::Result<Done>) -> Result<usize, ScsiError> {
     let done = done.map_err(|error| {
         ScsiError::Transport(match error.raw_os_error() {
             Some(nix::libc::ENOTTY | nix::libc::EINVAL) => {
-                "it is no SCSI disk: it takes no SCSI commands".into()
+                "not a SCSI disk: it does not accept SCSI commands".into()
             }
             _ => format!("the command could not be sent: {error}"),
         })
@@ -362,7 +361,7 @@ mod tests {
     fn a_file_is_no_disk() {
         let file = tempfile::tempfile().unwrap();
         let error = keys(&mut RealDisk { file, limit_ms: 1000 }).unwrap_err().to_string();
-        assert_eq!(error, "it is no SCSI disk: it takes no SCSI commands");
+        assert_eq!(error, "not a SCSI disk: it does not accept SCSI commands");
         assert_eq!(ready(tempfile::tempfile().unwrap(), Duration::from_secs(1)), Err(error));
     }
 

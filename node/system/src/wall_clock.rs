@@ -1,30 +1,30 @@
-//! The clock that people read, as the kernel leads it: slowly, so that it never goes back and never leaps.
+//! Slews the wall clock with `adjtimex`, so that it never jumps or goes back.
 
 use std::io;
 
-/// `ADJ_OFFSET_SINGLESHOT`: `offset` is what there is to be led, in place of what is left from before.
+/// `ADJ_OFFSET_SINGLESHOT`: `offset` replaces any adjustment that is still pending.
 const LEAD: u32 = 0x8001;
-/// `STA_UNSYNC`: nobody says that it is right.
+/// `STA_UNSYNC`: the clock is not synchronised.
 const UNKEPT: i32 = 0x40;
 
-/// Whether something tells the kernel that this clock is right.
+/// Whether a time service has marked the clock as synchronised.
 ///
 /// # Errors
-/// When the kernel does not answer.
+/// If `adjtimex` fails.
 pub fn is_kept() -> io::Result<bool> {
     kernel::adjust(0, 0).map(|now| now.status & UNKEPT == 0)
 }
 
-/// Leads the clock on from now, back by a negative time: by half a millisecond each second, until that much is done.
-/// Zero ends what is under way.
+/// Slews the clock by `by_us`, which may be negative, at half a millisecond per second. Zero cancels a
+/// pending adjustment.
 ///
 /// # Errors
-/// When this process may not, as in a container.
+/// If that is not permitted, as in a container.
 pub fn lead(by_us: i64) -> io::Result<()> {
     kernel::adjust(LEAD, by_us).map(drop)
 }
 
-/// The one call that no safe binding offers.
+/// A system call without a safe binding.
 #[allow(unsafe_code)]
 mod kernel {
     use std::{io, mem::zeroed};
@@ -46,7 +46,7 @@ mod kernel {
 mod tests {
     use super::*;
 
-    /// Only looks: the clock is this machine's.
+    /// Read-only: this is the test machine's clock.
     #[test]
     fn the_kernel_says_whether_the_clock_is_kept() {
         assert!(is_kept().is_ok());

@@ -1,4 +1,4 @@
-//! Echoes of this host, and between hosts on one switch.
+//! ICMP pings of this host, and between hosts on one switch.
 
 use std::{
     net::IpAddr,

@@ -1,4 +1,4 @@
-//! What hosts say to each other, in network namespaces; needs root.
+//! Network tests between hosts in network namespaces. They need root.
 
 #![allow(clippy::unwrap_used)]
 

@@ -441,12 +441,12 @@ impl Launcher {
         };
         let content = ExecRecord { phase, wait: program.config.wait, process, left, at_lease_end };
         let written = self.records.write(program.group, program.resource, program.epoch, content);
-        written.map_err(ExecError::io("record of the running program"))
+        written.map_err(ExecError::io("record of what runs"))
     }
 
     fn forget(&self, program: &Program<'_>) -> Result<(), ExecError> {
         let removed = self.records.remove(program.group, program.resource);
-        removed.map_err(ExecError::io("record of the running program"))
+        removed.map_err(ExecError::io("record of what runs"))
     }
 }
 

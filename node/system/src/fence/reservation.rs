@@ -1,9 +1,9 @@
-//! SCSI-3 persistent reservations: every server of the cluster is registered with the shared disks
-//! under its own key, and only who is registered may write. Fencing takes the target's key off; it
-//! cannot put it back without being asked to, and whatever it had on its way is aborted. A disk knows each path
-//! of a server by itself: a server is registered over all of them under one key, which is taken off all at once.
+//! SCSI-3 persistent reservations. Every server registers its own key with the shared disks, and only
+//! registered servers may write. Fencing preempts the target's key and aborts its outstanding commands; the
+//! target does not register again unless it is told to. A disk tracks each path separately, so a server
+//! registers one key on all its paths, and a preemption removes them all.
 //!
-//! This protects the disks and nothing else: the target may run on, and must be cut off by its lease.
+//! This protects only the disks. The target may keep running, and must stop through lease expiry.
 
 mod paths;
 
@@ -20,8 +20,7 @@ use crate::scsi::{
     Disk, Order, RealDisk, ScsiError, WRITE_EXCLUSIVE_REGISTRANTS_ONLY, keys, order, reservation,
 };
 
-/// A server's key at the shared disks: the same over all its paths and starts, another one for each
-/// server and cluster.
+/// A server's reservation key: unique per server and cluster, and the same on all paths and across restarts.
 #[must_use]
 pub fn key_of(lineage: &str, server: &str) -> u64 {
     // FNV-1a: any well-mixed number will do, as long as it stays the same in every version.
@@ -32,20 +31,20 @@ pub fn key_of(lineage: &str, server: &str) -> u64 {
     hash.max(1) // zero means: not registered
 }
 
-/// Registers this server with all disks over every path that answers, so that it may write to them. One that
-/// does not answer can write nothing either; [`keep`] registers it when it returns.
+/// Registers this server with all disks on every working path, so that it may write. [`keep`] registers a
+/// failed path when it returns.
 ///
 /// # Errors
-/// With the first disk that did not do it over any path.
+/// For the first disk on which no path could be registered.
 pub async fn register(disks: Vec<PathBuf>, own: u64, limit: Duration) -> Result<(), FenceError> {
     on_each(disks, limit, Opened::ToWrite, move |ways| on_all(ways, |disk| let_in(disk, own))).await
 }
 
-/// Registers this server again over paths that have returned, with disks where it still is over another one.
-/// Where it is over none it was cut off, and stays so.
+/// Registers paths that have returned, on disks where this server is still registered through another path.
+/// With no registration left it has been fenced, and stays so.
 ///
 /// # Errors
-/// With the first disk that did not do it.
+/// For the first disk that fails.
 pub async fn keep(disks: Vec<PathBuf>, own: u64, limit: Duration) -> Result<(), FenceError> {
     let Some(turn) = Turn::take(&disks) else { return Ok(()) };
     let look = move |ways: &mut [Way<RealDisk>]| {
@@ -55,14 +54,14 @@ pub async fn keep(disks: Vec<PathBuf>, own: u64, limit: Duration) -> Result<(), 
     on_each(disks, limit, Opened::ToLook, look).await
 }
 
-/// The disks that are being looked at. One that hangs keeps one thread, and not another one at each look.
+/// The disks that are being checked, so that a hung disk blocks one thread instead of one per check.
 static LOOKED_AT: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
 
-/// A look at disks; over when it is dropped.
+/// Marks disks as being checked, until dropped.
 struct Turn(Vec<PathBuf>);
 
 impl Turn {
-    /// `None` while one of them is being looked at.
+    /// `None` if one of them is being checked already.
     fn take(disks: &[PathBuf]) -> Option<Self> {
         let mut looked_at = LOOKED_AT.lock().unwrap_or_else(PoisonError::into_inner);
         if disks.iter().any(|disk| looked_at.contains(disk)) {
@@ -80,18 +79,18 @@ impl Drop for Turn {
     }
 }
 
-/// Takes a server's key off all disks, and reads back that it is off: over whichever path does it.
+/// Removes a server's key from all disks through any working path, and verifies that it is gone.
 ///
 /// # Errors
-/// With the first disk that did not do it.
+/// For the first disk that fails.
 pub async fn cut_off(disks: Vec<PathBuf>, own: u64, target: u64, limit: Duration) -> Result<(), FenceError> {
     on_each(disks, limit, Opened::ToWrite, move |ways| on_one(ways, |disk| shut_out(disk, own, target))).await
 }
 
-/// Whether all disks answer, know reservations, and have this server registered over every path that answers.
+/// Checks that all disks respond, are reserved, and have this server registered on every working path.
 ///
 /// # Errors
-/// With the first disk that does not.
+/// For the first disk that fails.
 pub async fn monitor(disks: Vec<PathBuf>, own: u64, limit: Duration) -> Result<(), FenceError> {
     on_each(disks, limit, Opened::ToLook, move |ways| look(ways, own)).await
 }
@@ -105,11 +104,11 @@ struct Way<D> {
 impl<D: Disk> Way<D> {
     fn keys(&mut self) -> Result<Vec<u64>, String> {
         let disk = self.disk.as_mut().map_err(|why| why.clone())?;
-        keys(disk).map_err(|error| format!("its keys were not read: {error}"))
+        keys(disk).map_err(|error| format!("cannot read its keys: {error}"))
     }
 }
 
-/// One disk after the other, on a thread of its own: a disk that hangs must not hold up anything else.
+/// Runs `act` on each disk in turn, on a blocking thread, so that a hung disk delays nothing else.
 async fn on_each(
     disks: Vec<PathBuf>,
     limit: Duration,
@@ -138,7 +137,7 @@ async fn on_each(
     }
 }
 
-/// Udev reads a disk anew whenever somebody closes it who could have written: not for every look.
+/// Checks open a disk read-only, because udev rescans it whenever a writable descriptor is closed.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Opened {
     ToLook,
@@ -151,7 +150,7 @@ fn open(path: &Path, opened: Opened, limit_ms: u32) -> Result<RealDisk, String> 
     Ok(RealDisk { file, limit_ms })
 }
 
-/// Over every path that can; an error when none can.
+/// Runs `act` on every path. Fails only if all do.
 fn on_all<D: Disk>(ways: &mut [Way<D>], act: impl Fn(&mut D) -> Result<(), String>) -> Result<(), String> {
     let mut done = false;
     let mut failed = Vec::new();
@@ -171,7 +170,7 @@ fn on_all<D: Disk>(ways: &mut [Way<D>], act: impl Fn(&mut D) -> Result<(), Strin
     Ok(())
 }
 
-/// Over the first path that can: the others see what it has done.
+/// Runs `act` on each path until one succeeds.
 fn on_one<D: Disk>(ways: &mut [Way<D>], act: impl Fn(&mut D) -> Result<(), String>) -> Result<(), String> {
     let mut first = None;
     for way in ways {
@@ -180,15 +179,15 @@ fn on_one<D: Disk>(ways: &mut [Way<D>], act: impl Fn(&mut D) -> Result<(), Strin
             Err(why) => first = first.or(Some(why)),
         }
     }
-    Err(first.unwrap_or_else(|| "no path leads to it".to_owned()))
+    Err(first.unwrap_or_else(|| "it has no path".to_owned()))
 }
 
-/// Over how many paths this server is registered, and how many answer.
+/// The number of this server's registrations, and the number of working paths.
 fn count<D: Disk>(ways: &mut [Way<D>], own: u64) -> Result<(usize, usize), String> {
     let answers: Vec<Result<Vec<u64>, String>> = ways.iter_mut().map(Way::keys).collect();
     let answering = answers.iter().filter(|answer| answer.is_ok()).count();
     let keys = answers.into_iter().reduce(|one, other| one.or(other));
-    let keys = keys.unwrap_or_else(|| Err("no path leads to it".to_owned()))?;
+    let keys = keys.unwrap_or_else(|| Err("it has no path".to_owned()))?;
     Ok((keys.iter().filter(|key| **key == own).count(), answering))
 }
 
@@ -203,7 +202,7 @@ fn look<D: Disk>(ways: &mut [Way<D>], own: u64) -> Result<(), String> {
 }
 
 fn complete<D: Disk>(ways: &mut [Way<D>], own: u64) -> Result<(), String> {
-    // The disk remembers a path that is away, too.
+    // The disk keeps the registration of a failed path.
     let (before, _) = count(ways, own)?;
     if before == 0 || before >= ways.len() {
         return Ok(());
@@ -211,20 +210,21 @@ fn complete<D: Disk>(ways: &mut [Way<D>], own: u64) -> Result<(), String> {
     let mut added = 0;
     for way in ways.iter_mut() {
         let Ok(disk) = &mut way.disk else { continue };
-        // Changes nothing where it is registered.
+        // A no-op on a registered path, and a conflict otherwise.
         if !matches!(order(disk, Order::Register, own, own), Err(ScsiError::Conflict)) {
             continue;
         }
         order(disk, Order::RegisterAndIgnoreExistingKey, own, 0)
-            .map_err(|error| format!("this server was not registered over another path: {error}"))?;
+            .map_err(|error| format!("cannot register this server on another path: {error}"))?;
         added += 1;
         let registered = way.keys()?.iter().filter(|key| **key == own).count();
         if registered < before + added {
-            // It was cut off just now: what was registered before is gone, and this must not stay.
+            // It was fenced just now: the earlier registrations are gone, and this one must not stay.
             let Ok(disk) = &mut way.disk else { continue };
-            order(disk, Order::Register, own, 0)
-                .map_err(|error| format!("this server was cut off, and may write over one path: {error}"))?;
-            return Err("this server was cut off".to_owned());
+            order(disk, Order::Register, own, 0).map_err(|error| {
+                format!("this server was fenced, but may still write through one path: {error}")
+            })?;
+            return Err("this server was fenced".to_owned());
         }
         tracing::info!(path = %way.name.display(), "a path to a shared disk has returned and is registered");
     }
@@ -233,40 +233,40 @@ fn complete<D: Disk>(ways: &mut [Way<D>], own: u64) -> Result<(), String> {
 
 fn let_in(disk: &mut impl Disk, own: u64) -> Result<(), String> {
     order(disk, Order::RegisterAndIgnoreExistingKey, own, 0)
-        .map_err(|error| format!("this server was not registered: {error}"))?;
+        .map_err(|error| format!("cannot register this server: {error}"))?;
     reserve(disk, own)
 }
 
-/// Sees to it that only registered servers may write.
+/// Ensures that only registered servers may write.
 fn reserve(disk: &mut impl Disk, own: u64) -> Result<(), String> {
     match order(disk, Order::Reserve, own, 0) {
-        // Somebody else was first: that serves as well, if it is the same kind.
+        // Another server's reservation serves too, if it has the same type.
         Ok(()) | Err(ScsiError::Conflict) => {}
-        Err(error) => return Err(format!("it was not reserved: {error}")),
+        Err(error) => return Err(format!("cannot reserve it: {error}")),
     }
     protected(disk)
 }
 
 fn protected(disk: &mut impl Disk) -> Result<(), String> {
-    match reservation(disk).map_err(|error| format!("its reservation was not read: {error}"))? {
+    match reservation(disk).map_err(|error| format!("cannot read its reservation: {error}"))? {
         Some(held) if held.kind == WRITE_EXCLUSIVE_REGISTRANTS_ONLY => Ok(()),
         Some(held) => Err(format!(
             "key {:#018x} holds a reservation of type {:#x} there, which is not ours",
             held.key, held.kind
         )),
-        None => Err("nobody holds a reservation there: anybody may write".to_owned()),
+        None => Err("it has no reservation, so any server can write to it".to_owned()),
     }
 }
 
 fn shut_out(disk: &mut impl Disk, own: u64, target: u64) -> Result<(), String> {
-    let read = |disk: &mut _| keys(disk).map_err(|error| format!("its keys were not read: {error}"));
-    // The key that is read may be that of another path of this server.
+    let read = |disk: &mut _| keys(disk).map_err(|error| format!("cannot read its keys: {error}"));
+    // Our key may be registered only on another path, so register this one.
     order(disk, Order::RegisterAndIgnoreExistingKey, own, 0)
-        .map_err(|error| format!("this server was not registered: {error}"))?;
+        .map_err(|error| format!("cannot register this server: {error}"))?;
     reserve(disk, own)?;
     if read(disk)?.contains(&target) {
         order(disk, Order::PreemptAndAbort, own, target)
-            .map_err(|error| format!("key {target:#018x} was not taken off: {error}"))?;
+            .map_err(|error| format!("cannot remove key {target:#018x}: {error}"))?;
     }
     if read(disk)?.contains(&target) {
         return Err(format!("key {target:#018x} is still registered"));

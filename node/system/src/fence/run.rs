@@ -1,5 +1,5 @@
-//! Runs the program of a fencing device: input on its standard input, its output kept for errors, and
-//! everything that it started killed when its time is over or nobody waits for it any more.
+//! Runs a fencing device's program. Its output is kept for error messages, and its process group is killed on
+//! timeout or cancellation.
 
 use std::{
     collections::BTreeMap,
@@ -20,43 +20,42 @@ use tokio::{
 use super::FenceError;
 use crate::printed::harmless;
 
-/// Where programs are looked for beside `PATH`: fence agents are system programs.
+/// Searched after `PATH`, because fence agents are system programs.
 const SYSTEM_PROGRAMS: [&str; 6] =
     ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin"];
-/// More of what a program prints is not kept.
+/// Maximum bytes of output that are kept.
 const KEPT: usize = 4096;
 const LAST_LINES: usize = 5;
-/// What a program printed last is waited for this long after its end: something that it left behind
-/// may hold its output open.
+/// How long to wait for more output after the program exits: a child may hold the pipe open.
 const LAST_WORDS: Duration = Duration::from_millis(100);
 
 /// One run of a device's program.
 pub(super) struct Run<'a> {
-    /// The program, found already.
+    /// The resolved path.
     pub(super) program: &'a Path,
     pub(super) arguments: &'a [&'a str],
-    /// What it finds on its standard input.
+    /// Its standard input.
     pub(super) input: String,
     pub(super) environment: &'a BTreeMap<String, String>,
-    /// What must never be shown.
+    /// Values to mask in its output.
     pub(super) secrets: Vec<&'a str>,
-    /// For errors: what is run, without anything secret.
+    /// The command for error messages, without secrets.
     pub(super) what: String,
 }
 
-/// How a program ended by itself.
+/// The result of a program that exited by itself.
 pub(super) struct Ended {
     pub(super) code: Option<i32>,
-    /// In words: `ended with exit code 1`.
+    /// For messages: `ended with exit code 1`.
     pub(super) how: String,
-    /// Its last output, led in by `; `; empty when there was none.
+    /// Its last output, prefixed with `; `, or empty.
     pub(super) output: String,
 }
 
-/// Finds a program by its path, or by its name in `PATH` and where system programs are.
+/// Finds a program by its path, or by name in `PATH` and the system directories.
 ///
 /// # Errors
-/// When it is nowhere, or cannot be executed.
+/// If it is missing or not executable.
 pub fn find_program(program: &Path) -> Result<PathBuf, FenceError> {
     let runs = |path: &PathBuf| {
         path.metadata().is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0)
@@ -117,7 +116,7 @@ impl Run<'_> {
         let status = {
             let write = async {
                 if let Some(mut stdin) = stdin.take() {
-                    // One that reads nothing has nothing to be told.
+                    // The program need not read its input.
                     let _ = stdin.write_all(self.input.as_bytes()).await;
                 }
             };
@@ -125,19 +124,19 @@ impl Run<'_> {
             tokio::pin!(talk);
             tokio::select! {
                 status = child.wait() => {
-                    // What it left behind may hold its output open for ever.
+                    // A child may hold the pipe open for ever.
                     let _ = timeout(LAST_WORDS, talk).await;
                     status?
                 }
                 _ = &mut talk => child.wait().await?,
             }
         };
-        leash.0 = None; // it has been waited for: its number may be another's by now
+        leash.0 = None; // reaped: its pid may be reused
         printed.extend_from_slice(&told);
         Ok(status)
     }
 
-    /// The last lines that were printed, without anything secret.
+    /// The last lines of output, with secrets masked.
     fn shown(&self, printed: &[u8]) -> String {
         let mut text = harmless(&String::from_utf8_lossy(printed), false);
         for secret in self.secrets.iter().filter(|secret| !secret.is_empty()) {

@@ -1,8 +1,8 @@
-//! A script as a fencing device: called with `off NAME`, `on NAME` or `status NAME`. Exit code 0 of
-//! `off` and `on` is done; a status is 0 for on and 2 for off, and anything else is a failure.
+//! A script as a fencing device, called with `off NAME`, `on NAME` or `status NAME`. For `off` and `on`, exit
+//! code 0 is success. For `status`, 0 means on, 2 means off, and anything else is a failure.
 //!
-//! Scripts written for the forced stop of the reference system find their variables as well:
-//! `CLP_SERVER_DOWN`, `CLP_SERVER_LOCAL`, `CLP_FORCESTOP_MODE`.
+//! CLUSTERPRO forced-stop scripts also get their variables: `CLP_SERVER_DOWN`, `CLP_SERVER_LOCAL`,
+//! `CLP_FORCESTOP_MODE`.
 
 use std::{collections::BTreeMap, path::Path, time::Duration};
 
@@ -14,7 +14,6 @@ use super::{
 /// One script and one of the servers that it can fence.
 #[derive(Clone, Copy, Debug)]
 pub struct Script<'a> {
-    /// The program.
     pub program: &'a Path,
     /// The server on which it runs.
     pub local: &'a str,

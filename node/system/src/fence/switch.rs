@@ -1,4 +1,4 @@
-//! Devices that switch a server off and on: what is common to agents and scripts.
+//! Power fencing, shared by agents and scripts: switches a server off or on, and verifies the result.
 
 use std::time::Duration;
 
@@ -6,21 +6,19 @@ use tokio::time::{Instant, sleep};
 
 use super::{FenceError, agent::Agent, run::Ended, script::Script};
 
-/// Between two questions for the status.
+/// Interval of status polls.
 const ASK_AGAIN: Duration = Duration::from_millis(200);
-/// A device needs some time to answer: the last question is not cut shorter.
+/// Minimum timeout of the last status call.
 const LEAST: Duration = Duration::from_millis(100);
 
-/// A device that switches, and one of the servers that it can switch.
+/// A power fencing device, and one of the servers that it can switch.
 #[derive(Clone, Copy)]
 pub enum Switch<'a> {
-    /// A fence agent.
     Agent(Agent<'a>),
-    /// A script.
     Script(Script<'a>),
 }
 
-/// What a status says by its exit code.
+/// The power state that a status call's exit code reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Power {
     On,
@@ -36,18 +34,18 @@ fn power(ended: &Ended) -> Option<Power> {
 }
 
 impl Switch<'_> {
-    /// Switches the server off, and reads back that it is: within `limit`.
+    /// Powers the server off and verifies that, within `limit`.
     ///
     /// # Errors
-    /// When that is not confirmed.
+    /// If the device does not confirm it.
     pub async fn off(&self, limit: Duration) -> Result<(), FenceError> {
         self.switch("off", Power::Off, limit).await
     }
 
-    /// Switches the server on, and reads back that it is: within `limit`.
+    /// Powers the server on and verifies that, within `limit`.
     ///
     /// # Errors
-    /// When that is not confirmed.
+    /// If the device does not confirm it.
     pub async fn on(&self, limit: Duration) -> Result<(), FenceError> {
         self.switch("on", Power::On, limit).await
     }

@@ -47,14 +47,14 @@ pub(super) struct Cleaner {
     calls: BTreeMap<Pid, Name>,
     /// Actions that the next step performs.
     due: VecDeque<Action>,
-    /// What is gone and still has its record. Removing that may wait for a file system, so it comes last.
+    /// Stopped parts whose records remain. Removing a record may block on a file system, so it comes last.
     gone: Vec<(Name, Part)>,
     file: LeftoverFile,
     /// What the file holds; `None` while that is unknown.
     published: Option<Leftovers>,
 }
 
-/// What was found of one resource.
+/// The parts of one resource that were found.
 #[derive(Debug, Default)]
 struct Target {
     cells: Vec<Cell>,
@@ -325,7 +325,7 @@ impl Cleaner {
         self.targets.retain(|(group, name), _| left.get(group).is_some_and(|left| left.contains_key(name)));
     }
 
-    /// Writes the leftovers down for the node. Returns whether the file is current.
+    /// Writes the leftovers to the file for the node. Returns whether the file is current.
     pub(super) fn publish(&mut self) -> bool {
         let left = self.cleanup.leftovers();
         if self.published.as_ref() != Some(&left) {

@@ -1,4 +1,4 @@
-//! The node's side of the guard.
+//! The node's connection to its guard.
 
 use std::{
     collections::BTreeMap,
@@ -36,20 +36,20 @@ use super::{
 };
 use crate::{clock, process::ProcessId, readable::readable, scheduling};
 
-/// How long a guard that has just started its node may take to speak.
+/// Timeout for the guard's first message.
 const WELCOME_PATIENCE: Duration = Duration::from_secs(5);
-/// How long a packet that must not be lost may wait for room.
+/// How long an essential message may wait for room in the socket.
 const ROOM_PATIENCE: Duration = Duration::from_secs(1);
 
-/// The first thing a node's `main` does, before it has a second thread: from here on the kernel
-/// kills it when its guard dies, because then nobody would stop it at its lease's end.
+/// Makes the kernel kill the node when its guard dies, since nothing would then stop it at lease expiry. Call
+/// it first in `main`, before a second thread exists.
 ///
 /// # Errors
-/// [`GuardError::NoGuard`] when there is no guard (any more).
+/// [`GuardError::NoGuard`] if the parent is not a guard.
 pub fn die_with_parent() -> Result<(), GuardError> {
     set_pdeathsig(Signal::SIGKILL).map_err(|error| GuardError::io("parent death signal")(error.into()))?;
     let guard = std::env::var(GUARD_PID_VARIABLE).ok().and_then(|pid| pid.parse::<i32>().ok());
-    // The guard may have died before the kernel knew; then the parent is another process.
+    // The guard may have died before the signal was set. The parent is then another process.
     if guard != Some(getppid().as_raw()) {
         return Err(GuardError::NoGuard);
     }
@@ -59,15 +59,15 @@ pub fn die_with_parent() -> Result<(), GuardError> {
     SigSet::empty().thread_set_mask().map_err(|error| GuardError::io("signal mask")(error.into()))
 }
 
-/// Whether the guard, where there is one, ends the services that systemd runs for the cluster: after an
-/// upgrade the one of the earlier version may have started this node.
+/// Whether the guard, if there is one, stops the cluster's systemd units. After an upgrade, the node may
+/// still run under an older guard that does not.
 #[must_use]
 pub fn ends_units() -> bool {
     let given = |name| std::env::var_os(name).is_some();
     given(ENDS_UNITS_VARIABLE) || !given(GUARD_PID_VARIABLE)
 }
 
-/// When the guard of this node began, by the boot clock, and how many nodes it has started: 0 where it does not say.
+/// When this node's guard started, on the boot clock, and how many nodes it has started (0 if unknown).
 #[must_use]
 pub fn guarded() -> Option<(Timestamp, u32)> {
     let began = ProcessId::of(getppid().as_raw())?.began();
@@ -75,7 +75,7 @@ pub fn guarded() -> Option<(Timestamp, u32)> {
     Some((began, starts.unwrap_or_default()))
 }
 
-/// The guard, as its node sees it. Cheap to clone.
+/// The node's handle to its guard. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct GuardClient {
     shared: Arc<Shared>,
@@ -88,11 +88,11 @@ struct Shared {
     next_id: AtomicU64,
     /// The guard held no lease when it started this process.
     held_nothing: bool,
-    /// The time-out of the watchdog that the guard has armed.
+    /// The timeout of the guard's watchdog.
     watchdog: Option<Duration>,
-    /// When each part last gave a sign of life, and when the guard was last told; boot clock.
+    /// Per part, the boot-clock times of its last heartbeat and of the last one sent to the guard.
     alive: [Signs; Watched::ALL.len()],
-    /// The guard need not be told more often, in nanoseconds.
+    /// Minimum interval between heartbeats to the guard, in nanoseconds.
     alive_every: AtomicU64,
     stop: watch::Sender<bool>,
 }
@@ -106,16 +106,16 @@ struct Signs {
 #[derive(Debug, Default)]
 struct State {
     lease_end: Option<Timestamp>,
-    /// Who waits for an acknowledgement. While somebody does, no lease is renewed (R7).
+    /// Pending lease releases, by id. While there is one, no renewal is sent (R7).
     ending: BTreeMap<u64, oneshot::Sender<()>>,
 }
 
 impl GuardClient {
-    /// Takes over the socket that the guard left as standard input. Within a tokio runtime. When
-    /// the guard goes away, this process exits.
+    /// Takes over the socket that the guard passed as standard input. Needs a tokio runtime. This process
+    /// exits if the guard does.
     ///
     /// # Errors
-    /// [`GuardError::NoGuard`] when this process was not started by one.
+    /// [`GuardError::NoGuard`] if this process was not started by a guard.
     pub fn connect() -> Result<Self, GuardError> {
         if std::env::var(SOCKET_VARIABLE).as_deref() != Ok("0") {
             return Err(GuardError::NoGuard);
@@ -129,10 +129,10 @@ impl GuardClient {
         })
     }
 
-    /// As [`connect`](Self::connect), over a given socket.
+    /// Like [`connect`](Self::connect), over a given socket.
     ///
     /// # Errors
-    /// When no guard speaks there.
+    /// If no guard sends its welcome there.
     pub fn attach(socket: OwnedFd, when_gone: impl FnOnce() + Send + 'static) -> Result<Self, GuardError> {
         let welcome = hear_welcome(&socket).map_err(GuardError::io("the guard's welcome"))?;
         let (lease_end, watchdog_ms) = match welcome {
@@ -162,40 +162,40 @@ impl GuardClient {
         Ok(Self { shared })
     }
 
-    /// The time-out of the watchdog that the guard has armed, if it has one.
+    /// The timeout of the guard's watchdog, if it has one.
     #[must_use]
     pub fn watchdog(&self) -> Option<Duration> {
         self.shared.watchdog
     }
 
-    /// Tells the guard the times that the cluster is configured for.
+    /// Sends the cluster's configured timing to the guard.
     pub fn set_times(&self, lease: Duration, guard_budget: Duration, on_hang: OnHang) {
         let often = u64::try_from((lease / (LOOKS_A_LEASE + 1)).as_nanos()).unwrap_or(u64::MAX);
         self.shared.alive_every.store(often, Ordering::Relaxed);
         self.shared.insist(&ToGuard::Times { lease, guard_budget, on_hang });
     }
 
-    /// A part of this process moves (O9). Cheap: the guard is told five times a lease at most.
+    /// A liveness heartbeat from one part of this process. Cheap: at most five per lease reach the guard.
     pub fn alive(&self, part: Watched) {
         let Some(signs) = self.shared.alive.get(part as usize) else { return };
         let at = clock::now();
         signs.given.store(at.0, Ordering::Relaxed);
         let told = Timestamp(signs.told.load(Ordering::Relaxed));
         let often = Duration::from_nanos(self.shared.alive_every.load(Ordering::Relaxed));
-        // One that the guard has no room for is lost; the next one says as much.
+        // If the socket is full, this heartbeat is dropped and the next one replaces it.
         if at.since(told) >= often && say(&self.shared.socket, &ToGuard::Alive { part, at }).is_ok() {
             signs.told.store(at.0, Ordering::Relaxed);
         }
     }
 
-    /// When a part last gave a sign of life.
+    /// The time of a part's last heartbeat.
     #[must_use]
     pub fn last_alive(&self, part: Watched) -> Option<Timestamp> {
         let given = self.shared.alive.get(part as usize)?.given.load(Ordering::Relaxed);
         (given > 0).then_some(Timestamp(given))
     }
 
-    /// A part of this process hangs: everything is to be stopped, or the machine reset, as
+    /// Reports that a part of this process hangs. The guard stops everything or resets the machine, as
     /// configured.
     pub fn hangs(&self, why: &str) {
         let why: String = why.chars().take(500).collect();
@@ -209,7 +209,7 @@ impl GuardClient {
         self.shared.held_nothing
     }
 
-    /// The lease now ends at `end`.
+    /// Extends the lease to `end`.
     pub fn renew(&self, end: Timestamp) {
         let mut state = self.shared.state();
         if !state.ending.is_empty() {
@@ -217,22 +217,22 @@ impl GuardClient {
         }
         match say(&self.shared.socket, &ToGuard::Renew { end }) {
             Ok(()) => state.lease_end = state.lease_end.max(Some(end)),
-            // Not counted as renewed: the next one may pass, or the guard acts as it must.
-            Err(error) => tracing::warn!(%error, "the guard did not take a renewal"),
+            // Not counted as renewed. Either the next renewal gets through, or the guard self-fences.
+            Err(error) => tracing::warn!(%error, "cannot send a lease renewal to the guard"),
         }
     }
 
-    /// The end of the lease that the guard holds, if it has not ended.
+    /// When the guard's lease expires, unless it has already.
     #[must_use]
     pub fn lease_end(&self) -> Option<Timestamp> {
         let now = clock::now();
         self.shared.state().lease_end.filter(|end| *end > now)
     }
 
-    /// Gives the lease back; returns when the guard has made sure that nothing runs (R7).
+    /// Releases the lease, and returns when the guard has verified that nothing runs (R7).
     ///
     /// # Errors
-    /// When the guard does not answer; it then still holds the lease.
+    /// If the guard does not answer. It then still holds the lease.
     pub async fn end_lease(&self) -> Result<(), GuardError> {
         let id = self.shared.next_id.fetch_add(1, Ordering::Relaxed);
         let (acknowledge, acknowledged) = oneshot::channel();
@@ -246,24 +246,24 @@ impl GuardClient {
         acknowledged.await.map_err(gone)
     }
 
-    /// Everything is to be stopped, this process too.
+    /// Asks the guard to self-fence: to stop all resources and this process.
     pub fn stand_down(&self, why: &str) {
         let why: String = why.chars().take(500).collect();
         self.shared.insist(&ToGuard::StandDown { why });
     }
 
-    /// The machine is to be reset at once; where that is not permitted, as for `stand_down`.
+    /// Asks for an immediate reset of the machine. If that is not permitted, acts as `stand_down`.
     pub fn reset(&self, why: &str) {
         let why: String = why.chars().take(500).collect();
         self.shared.insist(&ToGuard::Reset { why });
     }
 
-    /// This server is to stop, and this is to follow; or it is not (any more).
+    /// Announces that this server is shutting down, and what follows. `None` cancels that.
     pub fn leaves(&self, after: Option<AfterStop>) {
         self.shared.insist(&ToGuard::Leaves { after });
     }
 
-    /// The last word of a node that has stopped cleanly; it should end soon after.
+    /// The last message of a node that has stopped cleanly. It should exit soon afterwards.
     pub fn leave(&self, after: AfterStop) {
         self.shared.insist(&ToGuard::Leave { after });
     }
@@ -280,8 +280,8 @@ impl Shared {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Says what must not be lost. A guard that does not read stands everything down by itself at
-    /// the lease's end; a node that cannot tell it must not go on.
+    /// Sends an essential message, or exits: a node that cannot reach its guard must not continue. A guard
+    /// that does not read still self-fences at lease expiry.
     fn insist(&self, message: &ToGuard) {
         let deadline = clock::now() + ROOM_PATIENCE;
         loop {
@@ -292,7 +292,7 @@ impl Shared {
                     let _either_way_it_is_tried = poll(&mut waiting, PollTimeout::from(50_u8));
                 }
                 Err(error) => {
-                    tracing::error!(%error, ?message, "the guard cannot be told: this node ends");
+                    tracing::error!(%error, ?message, "cannot send to the guard; this node exits");
                     std::process::exit(70)
                 }
             }
@@ -313,7 +313,7 @@ impl Shared {
                 }
                 Ok(Ok(Some(ToNode::Welcome { .. }))) => {}
                 Ok(Err(error)) if error.kind() == io::ErrorKind::InvalidData => {
-                    tracing::error!(%error, "the guard sent nonsense");
+                    tracing::error!(%error, "invalid message from the guard");
                 }
                 Ok(Ok(None) | Err(_)) => return,
                 Err(_would_block) => {}

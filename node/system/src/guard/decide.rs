@@ -1,18 +1,18 @@
-//! What the guard decides: when to stop everything, and when to start a node. It has no clock and
-//! does nothing by itself.
+//! The guard's state machine: when to stop everything, and when to start a node. It has no clock and does no
+//! I/O.
 //!
 //! ```text
-//!            lease end, jump, asked            nothing runs
+//!        lease expiry, clock jump, request     nothing runs
 //!  Serving ───────────────────────► Stopping ──────────────► Serving (with a new node)
 //!     │  ▲                             ▲  │
-//!     │  └──── nothing runs, ack ──────┼──┘  (the lease given back: the node lives on)
+//!     │  └──── nothing runs, ack ──────┼──┘  (lease released: the node keeps running)
 //!     │ Leave, SIGTERM and no node     │
-//!     ├────────────────────────────────┤       nothing runs, node ended
+//!     ├────────────────────────────────┤       nothing runs, node exited
 //!     └──► Leaving ────────────────────┘  Stopping ─────────────► Done
 //! ```
 //!
-//! A resource that does not stop must not keep the server out of the cluster (R42). One second after the budget,
-//! `Stopping` ends in spite of it, and the guard goes on stopping the leftovers beside the new node.
+//! A resource that does not stop must not keep the server out of the cluster (R42). One second after the
+//! budget, `Stopping` ends regardless, and the guard keeps stopping the leftovers while the new node runs.
 
 mod petting;
 
@@ -29,69 +29,53 @@ use tasuki_core::{
 
 pub use self::petting::{WatchdogRule, watchdog_cost};
 
-/// Something that happened to the guard.
+/// An input of the state machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
     /// The guard has started.
     Started {
-        /// The lease's end as a guard before this one wrote it down, in this boot.
+        /// The lease expiry that an earlier guard of this boot recorded.
         remembered: Option<Timestamp>,
-        /// Something of this server runs.
+        /// Some resource is running on this server.
         runs: bool,
-        /// A node of a guard before this one still lives.
+        /// An earlier guard's node is still alive.
         old_node: bool,
     },
-    /// The node has the lease until then.
+    /// The lease was renewed until `end`.
     Renewed {
         /// Boot clock.
         end: Timestamp,
     },
-    /// The node gives the lease back (R7).
+    /// The node releases the lease (R7).
     GivenBack {
-        /// To be acknowledged with.
+        /// Echoed in the acknowledgement.
         id: u64,
     },
-    /// The node asks for everything to be stopped, itself included.
-    AskedToStandDown {
-        /// Why.
-        why: String,
-    },
+    /// The node asks the guard to self-fence, which stops the node too.
+    AskedToStandDown { why: String },
     /// The node asks for the machine to be reset.
-    AskedToReset {
-        /// Why.
-        why: String,
-    },
-    /// A part of the node moved (O9).
+    AskedToReset { why: String },
+    /// A liveness heartbeat from one part of the node.
     Alive {
-        /// Which.
         part: Watched,
-        /// When it said so, which may be a while before it was heard.
+        /// When it was sent, which may be well before it was received.
         at: Timestamp,
     },
     /// A watcher has found that a part of the node hangs.
-    Hangs {
-        /// What and how.
-        why: String,
-    },
-    /// Everything that the node has said so far was heard.
+    Hangs { why: String },
+    /// All pending messages from the node have been read.
     AllHeard,
-    /// This server is to stop, and this is to follow; or it is not (any more).
-    ToLeave {
-        /// What becomes of the machine.
-        after: Option<AfterStop>,
-    },
+    /// This server is shutting down, and `after` follows. `None` cancels that.
+    ToLeave { after: Option<AfterStop> },
     /// The node has stopped cleanly.
-    Left {
-        /// What becomes of the machine.
-        after: AfterStop,
-    },
+    Left { after: AfterStop },
     /// The node has ended, for whatever reason.
     NodeEnded,
-    /// The node's program could not be executed.
+    /// The node's executable could not be started.
     NodeNotStarted,
-    /// Time passed that the boot clock did not count, or the other way round (R38).
+    /// A suspend or pause of the machine was detected (R38).
     ClockJumped,
-    /// An operator or init asks the guard to end.
+    /// An operator or init asks the guard to exit.
     AskedToEnd,
     /// Everything that was to be stopped has stopped.
     AllStopped,
@@ -109,7 +93,7 @@ pub enum Event {
 /// Why everything is stopped.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Cause {
-    /// The lease ended without having been renewed.
+    /// The lease expired.
     LeaseEnded,
     /// The clock jumped.
     ClockJumped,
@@ -117,67 +101,57 @@ pub enum Cause {
     Asked(String),
     /// A part of the node hangs, or did.
     Hung(String),
-    /// The guard was asked twice to end.
+    /// The guard was asked twice to exit.
     EndedAtOnce,
-    /// The guard started, something runs, and there is no lease for it.
+    /// The guard found running resources at its start, and no lease.
     NoLeaseAtStart,
-    /// The node gave the lease back.
+    /// The node released the lease.
     GivenBack,
-    /// The node left.
+    /// The server is shutting down.
     Leaving,
 }
 
 impl fmt::Display for Cause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::LeaseEnded => f.write_str("the lease ended without having been renewed"),
+            Self::LeaseEnded => f.write_str("the lease expired"),
             Self::ClockJumped => f.write_str("the clock jumped"),
             Self::Asked(why) => write!(f, "the node asked: {why}"),
             Self::Hung(why) => write!(f, "the node hangs: {why}"),
-            Self::EndedAtOnce => f.write_str("the guard was told twice to end"),
-            Self::NoLeaseAtStart => f.write_str("something runs and there is no lease for it"),
-            Self::GivenBack => f.write_str("the node gave the lease back"),
-            Self::Leaving => f.write_str("this server leaves"),
+            Self::EndedAtOnce => f.write_str("the guard was asked twice to exit"),
+            Self::NoLeaseAtStart => f.write_str("resources are running without a lease"),
+            Self::GivenBack => f.write_str("the node released the lease"),
+            Self::Leaving => f.write_str("this server is shutting down"),
         }
     }
 }
 
-/// Something the guard is to do. In order, each before the next.
+/// An effect for the guard to perform. Actions run strictly in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Reset the machine: what follows is for when that is not permitted.
-    Reset {
-        /// Why.
-        why: String,
-    },
+    /// Reset the machine. The actions after this one apply if that is not permitted.
+    Reset { why: String },
     /// Start a node.
     StartNode,
-    /// SIGKILL to the node: it sends nothing any more (R10).
+    /// SIGKILL the node, so that it sends nothing more (R10).
     KillNode,
-    /// Kill what runs and drop the addresses; answered with [`Event::AllStopped`] (which, after
-    /// `KillNode`, includes the node), [`Event::LeftOver`] or [`Event::StillRunning`], at the deadline at the latest.
+    /// Kill the resources and remove the addresses. Answered by the deadline with [`Event::AllStopped`]
+    /// (which, after `KillNode`, includes the node), [`Event::LeftOver`] or [`Event::StillRunning`].
     StopAll {
-        /// Why.
         cause: Cause,
-        /// Until when it should be done.
+        /// When everything should have stopped.
         deadline: Timestamp,
     },
-    /// Say loudly that the budget is used up and something still runs.
+    /// Log that the budget is used up and something still runs.
     Overdue,
-    /// Write the lease's end down for a guard after this one.
+    /// Record the lease expiry for a later guard.
     Remember(Option<Timestamp>),
-    /// Tell the node that its lease has ended.
-    Acknowledge {
-        /// As asked.
-        id: u64,
-    },
+    /// Acknowledge the release of the lease.
+    Acknowledge { id: u64 },
     /// Ask the node to stop cleanly.
     TellNodeToStop,
-    /// Close the watchdog, do to the machine what was asked, and end.
-    End {
-        /// What becomes of the machine.
-        after: AfterStop,
-    },
+    /// Close the watchdog, apply `after` to the machine, and exit.
+    End { after: AfterStop },
 }
 
 /// The guard's state.
@@ -191,11 +165,11 @@ pub struct Decider {
     lease_end: Option<Timestamp>,
     phase: Phase,
     node: Node,
-    /// The guard was asked to end.
+    /// The guard was asked to exit.
     ending: bool,
-    /// This server is to stop, and what is to follow: also when its node does not live to say so.
+    /// What follows an announced shutdown, kept in case the node dies before it completes.
     to_leave: Option<AfterStop>,
-    /// How many nodes in a row have ended soon after their start.
+    /// Consecutive nodes that exited soon after their start.
     early_ends: u32,
     /// A watchdog resets the machine if something outlasts the budget.
     has_watchdog: bool,
@@ -204,7 +178,7 @@ pub struct Decider {
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Phase {
     Serving,
-    /// The node has said its last word; it has until then to end.
+    /// The node has stopped cleanly, and must exit by `until`.
     Leaving {
         after: AfterStop,
         until: Timestamp,
@@ -231,12 +205,12 @@ enum Node {
     Ended { start_at: Timestamp },
 }
 
-/// A node that ends sooner than this after its start ended early.
+/// A node that exits within this time of its start counts as an early exit.
 const EARLY: Duration = Duration::from_secs(2);
-/// So many early ends are answered with a start at once.
+/// Early exits after which the node is still restarted without a delay.
 const STARTS_AT_ONCE: u32 = 3;
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
-/// How long a node that left may take to end.
+/// How long a node may take to exit after it has stopped cleanly.
 const LEAVE_PATIENCE: Duration = Duration::from_secs(2);
 /// The pause after a node could not be executed.
 const START_RETRY: Duration = Duration::from_millis(50);
@@ -245,7 +219,7 @@ const START_RETRY: Duration = Duration::from_millis(50);
 pub const LEFTOVER_GRACE: Duration = Duration::from_secs(1);
 
 impl Decider {
-    /// Before [`Event::Started`].
+    /// The first event must be [`Event::Started`].
     #[must_use]
     pub fn new(budget: Duration, lease: Duration) -> Self {
         Self {
@@ -269,24 +243,24 @@ impl Decider {
         Self { has_watchdog, ..self }
     }
 
-    /// These may change with the cluster's configuration.
+    /// Applies a change of the cluster's timing.
     pub fn set_times(&mut self, budget: Duration, lease: Duration, on_hang: OnHang, now: Timestamp) {
         self.budget = budget;
         if self.signs.is_empty() {
-            self.patience = Patience::new(lease); // nothing beats by other times yet
+            self.patience = Patience::new(lease); // no heartbeat uses the old interval yet
         } else {
             self.patience.set(lease, now);
         }
         self.on_hang = on_hang;
     }
 
-    /// The lease's end; none once everything has stopped.
+    /// The lease expiry; `None` once everything has stopped.
     #[must_use]
     pub fn lease_end(&self) -> Option<Timestamp> {
         self.lease_end
     }
 
-    /// The guard is to end.
+    /// Whether the guard should exit.
     #[must_use]
     pub fn is_done(&self) -> bool {
         self.phase == Phase::Done
@@ -327,7 +301,6 @@ impl Decider {
         }
     }
 
-    /// Takes one event.
     pub fn on(&mut self, event: Event, now: Timestamp) -> Vec<Action> {
         match event {
             Event::Started { remembered, runs, old_node } => self.started(remembered, runs, old_node, now),
@@ -371,7 +344,7 @@ impl Decider {
         }
     }
 
-    /// What could not move could not watch either: what ran meanwhile cannot be trusted (O9).
+    /// A part that hung was not monitoring either, so the resources' state cannot be trusted.
     fn hung(&mut self, why: String, now: Timestamp) -> Vec<Action> {
         if self.phase != Phase::Serving || !matches!(self.node, Node::Runs { .. }) {
             return Vec::new();
@@ -400,13 +373,12 @@ impl Decider {
         if self.lease_end.is_none() && runs {
             return self.stand_down(Cause::NoLeaseAtStart, now + self.budget);
         }
-        // Two nodes at once would both act: the old one, which no guard watches, goes first.
+        // Two nodes would both act, so the old one, which no guard watches, is killed first.
         if old_node { vec![Action::KillNode] } else { self.tick(now) }
     }
 
     fn renewed(&mut self, end: Timestamp, now: Timestamp) -> Vec<Action> {
-        // While something is being stopped, requests that were under way are void (R7). A renewal
-        // that was late itself renews nothing.
+        // Ignore renewals during a stop (R7), and renewals that have expired already.
         if matches!(self.phase, Phase::Stopping { .. } | Phase::Done) || end <= now {
             return Vec::new();
         }
@@ -443,7 +415,8 @@ impl Decider {
         self.early_ends = if early { self.early_ends + 1 } else { 0 };
         let leased = self.lease_end.is_some_and(|end| end > now);
         let pause = match self.early_ends.checked_sub(STARTS_AT_ONCE + 1) {
-            // While a lease lasts, what runs depends on a node that renews it; its end bounds the haste.
+            // No backoff under a lease: the resources need a node to renew it, and its expiry bounds the
+            // restarts.
             _ if leased => Duration::ZERO,
             None => Duration::ZERO,
             Some(more) => (Duration::from_millis(100) * 2_u32.pow(more.min(6))).min(LONGEST_PAUSE),
@@ -481,11 +454,11 @@ impl Decider {
         match then {
             Then::Acknowledge { id } => {
                 actions.push(Action::Acknowledge { id });
-                // The node may have ended meanwhile, or the guard been asked to end.
+                // The node may have exited meanwhile, or the guard may have been asked to.
                 actions.extend(self.tick(now));
             }
             Then::Serve => {
-                // It was killed on purpose: that is no early end.
+                // It was killed on purpose, which is not an early exit.
                 self.early_ends = 0;
                 self.node = Node::Ended { start_at: now };
                 actions.extend(self.tick(now));
@@ -561,12 +534,12 @@ impl Decider {
         }
     }
 
-    /// What follows once nothing runs, where no new node is to start.
+    /// What follows the stop, if no new node is to start.
     fn end(&self) -> Option<AfterStop> {
         self.to_leave.or(self.ending.then_some(AfterStop::Nothing))
     }
 
-    /// Everything stops, the node first; then a new node starts, unless the guard is to end.
+    /// Self-fences: stops everything, the node first. A new node then starts, unless the guard is to exit.
     fn stand_down(&mut self, cause: Cause, deadline: Timestamp) -> Vec<Action> {
         let then = match &self.phase {
             Phase::Done => return Vec::new(),
@@ -585,7 +558,7 @@ impl Decider {
             actions.push(Action::KillNode);
         }
         if self.lease_end.is_some() && cause != Cause::GivenBack {
-            // A guard that has to go on from here must not believe in this lease any more.
+            // A guard that takes over from here must not trust this lease.
             actions.push(Action::Remember(None));
         }
         actions.push(Action::StopAll { cause: cause.clone(), deadline });

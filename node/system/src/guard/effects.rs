@@ -1,4 +1,4 @@
-//! What the guard does: processes, addresses, files. Nothing here decides.
+//! The guard's side effects on processes, addresses and files. The decisions are made in `decide`.
 
 use std::{
     collections::BTreeSet,
@@ -35,7 +35,7 @@ use crate::{
     process::{self, ProcessId},
 };
 
-/// The guard's hold on this server.
+/// Performs the guard's actions on this server.
 #[derive(Debug)]
 pub(super) struct Hands {
     layout: Layout,
@@ -45,7 +45,7 @@ pub(super) struct Hands {
     /// How many nodes were started.
     starts: u32,
     node: Option<NodeProcess>,
-    /// How the node ended, until somebody asks.
+    /// The node's exit status, until it is collected.
     node_ended: Option<String>,
     lease_file: File,
     cache: RecordCache,
@@ -68,18 +68,18 @@ struct Stop {
 struct NodeProcess {
     id: ProcessId,
     fd: OwnedFd,
-    /// None for the node of a guard before this one.
+    /// `None` for the node of an earlier guard.
     socket: Option<OwnedFd>,
 }
 
-/// What a file of this boot holds.
+/// File content that is valid for one boot only.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct OfBoot<T> {
     pub(super) boot: BootId,
     pub(super) content: T,
 }
 
-/// The lease file has one length, so that one write replaces it.
+/// The lease file has a fixed length, so that one write replaces it.
 const LEASE_FILE_LENGTH: usize = 128;
 
 impl Hands {
@@ -108,7 +108,7 @@ impl Hands {
         })
     }
 
-    /// The lease's end as it was written down in this boot.
+    /// The lease expiry that was recorded in this boot.
     pub(super) fn remembered(&self) -> Option<Timestamp> {
         let mut text = vec![0; LEASE_FILE_LENGTH];
         self.lease_file.read_exact_at(&mut text, 0).ok()?;
@@ -121,8 +121,7 @@ impl Hands {
         self.lease_file.write_all_at(&text, 0)
     }
 
-    /// Whether something of this server runs that must not without a lease. When that cannot be found
-    /// out, it counts as so.
+    /// Whether anything runs that needs a lease. True if that cannot be determined.
     pub(super) fn runs(&self) -> bool {
         self.cleaner.runs(self.remembered().is_none_or(|end| end <= clock::now()))
     }
@@ -169,7 +168,7 @@ impl Hands {
         self.node.as_ref()?.socket.as_ref().map(OwnedFd::as_fd)
     }
 
-    /// The node closed its side, or speaks nonsense: nothing more is heard from it.
+    /// Stops reading from the node, after it has closed its side.
     pub(super) fn close_socket(&mut self) {
         if let Some(node) = &mut self.node {
             node.socket = None;
@@ -191,13 +190,14 @@ impl Hands {
         self.starts = self.starts.saturating_add(1);
         command.env(STARTS_VARIABLE, self.starts.to_string());
         let child = command.spawn()?;
-        let missing = || io::Error::other("the node ended at once");
+        let missing = || io::Error::other("the node exited immediately");
         let id = i32::try_from(child.id()).ok().and_then(ProcessId::of).ok_or_else(missing)?;
         let fd = id.open().ok_or_else(missing)?;
         let text = serde_json::to_vec(&OfBoot { boot: self.boot.clone(), content: id })?;
-        // The kernel kills a node whose guard dies; this is for the moment before it asked for that.
+        // The kernel kills a node whose guard dies. This file covers the moment before the node sets that
+        // signal.
         if let Err(error) = fs::write(self.layout.node_process(), text) {
-            tracing::warn!(%error, "the node's process number could not be written down");
+            tracing::warn!(%error, "cannot record the node's pid");
         }
         let watchdog_ms = watchdog.and_then(|timeout| u64::try_from(timeout.as_millis()).ok());
         protocol::say(&ours, &ToNode::Welcome { lease_end, watchdog_ms })?;
@@ -205,9 +205,8 @@ impl Hands {
         Ok(id.pid)
     }
 
-    /// SIGKILL; waits for the end, so that nothing it was about to send leaves after this. At most
-    /// half of what is left until the deadline: a node that waits for a disk must not keep the
-    /// resources alive.
+    /// Sends SIGKILL and waits for the exit, so that the node sends nothing afterwards. Waits at most half
+    /// the time until `deadline`: a node that is blocked on a disk must not keep the resources alive.
     pub(super) fn kill_node(&mut self, deadline: Timestamp) {
         let Some(node) = &mut self.node else { return };
         let _ended_meanwhile = pidfd_send_signal(&node.fd, Signal::KILL);
@@ -297,8 +296,8 @@ impl Hands {
         self.cleaner.cleanup().next_tick(now)
     }
 
-    /// Without control groups: the guard is the reaper of everything its node ever started, so
-    /// whatever wiped its mark is among its descendants. How many there were, without the agents that undo.
+    /// Without cgroups: kills the guard's descendants, which include processes that cleared their mark, since
+    /// the guard is their subreaper. Spares agents that are stopping resources. Returns the number killed.
     fn kill_descendants(&self) -> io::Result<usize> {
         let processes = process::all()?;
         let mut found = vec![i32::try_from(std::process::id()).map_err(io::Error::other)?];
@@ -331,12 +330,14 @@ impl Hands {
         }
     }
 
-    /// Collects what has ended; the node's status if it is among them.
+    /// Reaps children. Returns the node's status if it has exited.
     pub(super) fn reap(&mut self) -> Option<String> {
         self.collect();
         if self.node.as_ref().is_some_and(|node| process::has_ended(&node.fd)) {
             self.node = None;
-            return Some(self.node_ended.take().unwrap_or_else(|| "it was another guard's".to_owned()));
+            return Some(
+                self.node_ended.take().unwrap_or_else(|| "unknown: another guard started it".to_owned()),
+            );
         }
         None
     }
@@ -349,11 +350,11 @@ impl Hands {
         if let Some(socket) = self.node_socket()
             && let Err(error) = protocol::say(socket, message)
         {
-            tracing::warn!(%error, ?message, "the node was not told");
+            tracing::warn!(%error, ?message, "cannot send to the node");
         }
     }
 
-    /// The guard leaves nothing of its own behind.
+    /// Removes the guard's own state before it exits.
     pub(super) fn leave(&self) {
         let _another_boot_ignores_it = fs::remove_file(self.layout.node_process());
         self.confinement.remove();
@@ -369,8 +370,8 @@ pub(super) fn read_of_boot<T: for<'de> Deserialize<'de>>(text: &[u8], boot: &Boo
     (file.boot == *boot).then_some(file.content)
 }
 
-/// Resets the machine, without stopping anything and without writing caches back. Returns only when
-/// neither the kernel's own key nor its call is permitted.
+/// Resets the machine without stopping anything or syncing. Returns only if neither SysRq nor `reboot(2)` is
+/// permitted.
 pub(super) fn reset() -> io::Error {
     let asked = ask_for_reset(Path::new("/proc/sysrq-trigger"));
     match nix::sys::reboot::reboot(nix::sys::reboot::RebootMode::RB_AUTOBOOT) {
@@ -379,7 +380,7 @@ pub(super) fn reset() -> io::Error {
     }
 }
 
-/// The key `b` of the kernel's emergency keyboard: it waits for nothing, also for no hung disk.
+/// SysRq `b`, which waits for nothing, not even a hung disk.
 fn ask_for_reset(keyboard: &Path) -> io::Result<()> {
     OpenOptions::new().write(true).open(keyboard)?.write_all(b"b")
 }
@@ -395,7 +396,7 @@ mod tests {
 
     use super::*;
 
-    /// The machine that runs the tests stays as it is: only the word is looked at.
+    /// Writes to a plain file, so the test machine is not reset.
     #[test]
     fn a_reset_is_asked_of_the_kernel_with_the_one_key_that_waits_for_nothing() {
         let folder = tempfile::tempdir().unwrap();

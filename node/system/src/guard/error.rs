@@ -1,37 +1,26 @@
-//! Why a guard does not start, or a node does not find its guard.
+//! Errors of starting a guard, or of connecting a node to it.
 
 use std::{io, path::PathBuf};
 
 /// Each has a page in `docs/errors`.
 #[derive(Debug, thiserror::Error)]
 pub enum GuardError {
-    /// One guard a data folder.
-    #[error("TSK-1501: another guard ({holder}) runs for the data folder {}", data_dir.display())]
+    /// Only one guard may run per data directory.
+    #[error("TSK-1501: another guard ({holder}) runs for the data directory {}", data_dir.display())]
     AlreadyRuns {
-        /// The folder.
         data_dir: PathBuf,
         /// Its process, as far as known.
         holder: String,
     },
-    /// A node without a guard could not be stopped at its lease's end.
+    /// Without a guard, nothing would stop the node at lease expiry.
     #[error("TSK-1502: a node runs only under a guard: start `tasuki guard`, which starts the node")]
     NoGuard,
     /// The watchdog device is configured and cannot be used.
     #[error("TSK-1503: watchdog {}: {source}", device.display())]
-    Watchdog {
-        /// The device.
-        device: PathBuf,
-        /// Why not.
-        source: io::Error,
-    },
-    /// The kernel or a folder did not do it.
+    Watchdog { device: PathBuf, source: io::Error },
+    /// A system call, or access to a directory, failed.
     #[error("TSK-1504: {what}: {source}")]
-    Io {
-        /// What was tried.
-        what: String,
-        /// Why not.
-        source: io::Error,
-    },
+    Io { what: String, source: io::Error },
 }
 
 impl GuardError {

@@ -1,11 +1,11 @@
-//! The guard: a small process beside the node that holds the lease's end.
+//! The guard: a small process that enforces lease expiry (self-fencing).
 //!
-//! At that moment, whatever the node does or does not do, it kills the node, then everything that
-//! runs under it, and drops the addresses (R10). It starts the node, and starts it again when it
-//! dies, while what runs goes on. It decides nothing else, and talks to no network.
+//! When the lease expires, whatever the node does, the guard kills the node, then all resources, and removes
+//! the floating IP addresses (R10). It starts the node, and restarts it when it dies, while the resources
+//! keep running. It decides nothing else, and does not use the network.
 //!
-//! One thread, one loop: wait for something, turn it into an [`Event`], do what [`Decider`] says.
-//! Nothing is logged between a lease's end and the kill: a log may block.
+//! It has one thread and one loop: wait, turn the wake-up into an [`Event`], and perform the actions of
+//! [`Decider`]. Nothing is logged between lease expiry and the kill, because logging may block.
 
 mod agent_call;
 mod cleaner;
@@ -63,10 +63,10 @@ use crate::{
     scheduling,
 };
 
-/// What may be done to the machine.
+/// Whether the guard may reboot, reset or power off the machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PowerPolicy {
-    /// Only say that it should be done: laboratories and tests.
+    /// Only log the request: for labs and tests.
     None,
     /// Reboot and power off through systemd.
     System,
@@ -77,44 +77,40 @@ pub enum PowerPolicy {
 pub struct WatchdogOptions {
     /// `/dev/watchdog`.
     pub device: PathBuf,
-    /// The time-out to ask for; devices know whole seconds.
+    /// The requested timeout. Devices take whole seconds.
     pub timeout: Duration,
 }
 
-/// How processes are kept together.
+/// How the processes of resources are tracked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ConfinementChoice {
-    /// Control groups where there are any.
+    /// With cgroups, where available.
     BestPossible,
-    /// Marked processes.
+    /// With marks in their environment.
     Marked,
 }
 
 /// What a guard is started with.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct GuardOptions {
-    /// The server's data folder.
     pub data_dir: PathBuf,
-    /// What is of one boot only; in memory, where possible.
+    /// The runtime directory, for the state of one boot. Preferably in memory.
     pub run_dir: PathBuf,
     /// The node's command line: program and arguments.
     pub node_command: Vec<OsString>,
-    /// What may be done to the machine.
     pub power: PowerPolicy,
-    /// The watchdog, if there is one.
     pub watchdog: Option<WatchdogOptions>,
-    /// How long a lease lasts, until the node says otherwise.
+    /// The lease duration, until the node sends the configured one.
     pub lease: Duration,
-    /// What the guard has to stop everything, until the node says otherwise.
+    /// The guard's time to stop everything, until the node sends the configured one.
     pub guard_budget: Duration,
-    /// How processes are kept together.
     pub confinement: ConfinementChoice,
 }
 
-/// Runs the guard until this server leaves.
+/// Runs the guard until this server shuts down.
 ///
 /// # Errors
-/// When it cannot start; a running guard does not give up.
+/// If it cannot start. A running guard does not fail.
 pub fn run(options: GuardOptions) -> Result<ExitCode, GuardError> {
     let mut guard = Guard::new(options)?;
     guard.start();
@@ -141,8 +137,7 @@ struct Guard {
     _lock: File,
 }
 
-/// So many packets are read before the clock is looked at again: a node gone mad must not keep its
-/// guard from the lease's end.
+/// Maximum messages per loop turn, so that a flooding node cannot delay lease expiry.
 const PACKETS_AT_ONCE: usize = 64;
 /// The clocks are compared at least this often.
 const CLOCK_CHECK: Duration = Duration::from_millis(500);
@@ -153,16 +148,17 @@ const DEMOTION: Duration = Duration::from_secs(10);
 
 impl Guard {
     fn new(options: GuardOptions) -> Result<Self, GuardError> {
-        let layout = Layout::open(&options.data_dir, &options.run_dir).map_err(GuardError::io("folders"))?;
+        let layout = Layout::open(&options.data_dir, &options.run_dir)
+            .map_err(GuardError::io("data or runtime directory"))?;
         let lock = lock(&layout)?;
         let system = |what: &'static str| move |error: nix::Error| GuardError::io(what)(error.into());
-        // Before anything is started: orphans of this server's programs come to the guard.
+        // Before anything is started, so that orphaned processes are reparented to the guard.
         prctl::set_child_subreaper(true).map_err(system("child subreaper"))?;
         let confinement = match options.confinement {
             ConfinementChoice::BestPossible => Confinement::detect(&layout),
             ConfinementChoice::Marked => Confinement::marked(&layout),
         };
-        confinement.remember(&layout).map_err(GuardError::io("run folder"))?;
+        confinement.remember(&layout).map_err(GuardError::io("runtime directory"))?;
         let boot = clock::boot_id().map_err(GuardError::io("boot id"))?;
         let mut mask = SigSet::empty();
         for signal in [Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP, Signal::SIGCHLD] {
@@ -174,8 +170,8 @@ impl Guard {
         let flags = TimerFlags::TFD_NONBLOCK | TimerFlags::TFD_CLOEXEC;
         let timer = TimerFd::new(ClockId::CLOCK_BOOTTIME, flags).map_err(system("timer"))?;
         let hands = Hands::new(layout, confinement, boot, options.node_command.clone())
-            .map_err(GuardError::io("run folder"))?;
-        // The last thing that may fail: it runs from now on.
+            .map_err(GuardError::io("runtime directory"))?;
+        // The last step that may fail: opening the watchdog starts it.
         let watchdog = match &options.watchdog {
             None => None,
             Some(wanted) => Some(
@@ -203,7 +199,7 @@ impl Guard {
         let achieved = scheduling::prefer_in_time();
         let oom_protected = scheduling::protect_from_oom_killer(scheduling::GUARD_OOM_SCORE);
         if let Err(error) = scheduling::session_in_time() {
-            tracing::debug!(%error, "the session keeps its share of the processor");
+            tracing::debug!(%error, "cannot raise the session's CPU share");
         }
         tracing::info!(
             confinement = self.hands.confinement.name(),
@@ -223,20 +219,20 @@ impl Guard {
         self.handle(started);
     }
 
-    /// What a device does not do as its owner may believe. It is used all the same: what runs here goes on.
+    /// Warns if the watchdog gives less than was configured. It is used regardless, so that resources keep
+    /// running.
     fn warn_of_watchdog(&self) {
         let (Some(watchdog), Some(wanted)) = (&self.watchdog, &self.options.watchdog) else { return };
         if watchdog.certain().is_none() {
             tracing::warn!(
-                "this watchdog stops with its guard: a machine whose guard was killed is not reset, so it is no fence"
+                "this watchdog stops when the guard is killed and does not reset the machine then, so it cannot serve as fencing"
             );
         }
         let timeout = watchdog.timeout();
         if timeout > wanted.timeout {
             let cost = watchdog_cost(timeout, self.options.lease, self.options.guard_budget);
             tracing::warn!(
-                "this watchdog takes no time-out of {:?}, but one of {timeout:?}: write that into `watchdog` of \
-                 [cluster.timing], so that the others wait for it; a takeover waits {cost:?} for a watchdog then",
+                "this watchdog does not accept a timeout of {:?} and uses {timeout:?}: set that as `watchdog` in [cluster.timing], so that the other servers wait for it; this adds {cost:?} to a takeover",
                 wanted.timeout
             );
         }
@@ -288,12 +284,12 @@ impl Guard {
         let now = clock::now();
         let mut wake = now + CLOCK_CHECK;
         if self.watchdog.is_some() {
-            // Often enough that the last petting allowed comes close to the end of what is allowed.
+            // Often enough to pet close to the last moment at which that is allowed.
             wake = wake.min(now + (self.options.guard_budget / 4).max(Duration::from_millis(5)));
         }
         let ticks = [self.decider.next_tick(now), self.hands.next_cleanup_step(now)];
         let wake = ticks.into_iter().flatten().fold(wake, Timestamp::min);
-        // A timer of the boot clock: poll's own time-out would not count a suspend.
+        // A boot-clock timer, because poll's timeout does not count a suspend.
         let at = TimeSpec::from_duration(Duration::from_nanos(wake.0.max(1)));
         let set = self.timer.set(Expiration::OneShot(at), TimerSetTimeFlags::TFD_TIMER_ABSTIME);
         let longest = if set.is_ok() { PollTimeout::NONE } else { PollTimeout::from(5_u8) };
@@ -329,7 +325,7 @@ impl Guard {
                     return self.handle(Event::AllHeard);
                 }
                 Err(error) => {
-                    tracing::error!(%error, "the node sent nonsense");
+                    tracing::error!(%error, "invalid message from the node");
                     continue;
                 }
             };
@@ -337,7 +333,7 @@ impl Guard {
         }
     }
 
-    /// Takes one event, and what follows from it.
+    /// Handles an event, and those that its actions produce.
     fn handle(&mut self, event: Event) {
         let mut events = VecDeque::from([event]);
         while let Some(event) = events.pop_front() {
@@ -380,7 +376,7 @@ impl Guard {
                 let outcome = self.hands.stop_all(with_node, cause == Cause::LeaseEnded, deadline);
                 let (took, done) = (clock::now().since(began), outcome == Event::AllStopped);
                 if is_first || done {
-                    tracing::warn!(%cause, ?took, done, "stopped what ran");
+                    tracing::warn!(%cause, ?took, done, "stopped all resources");
                 }
                 return Some(outcome);
             }
@@ -394,7 +390,7 @@ impl Guard {
             ),
             Action::Remember(end) => {
                 if let Err(error) = self.hands.remember(end) {
-                    tracing::error!(%error, "the lease's end could not be written down");
+                    tracing::error!(%error, "cannot record the lease expiry");
                 }
             }
             Action::Acknowledge { id } => self.hands.tell(&ToNode::LeaseEnded { id }),
@@ -418,19 +414,19 @@ impl Guard {
         if rule.may_pet(now, lease_end, runs) {
             self.last_pet = now;
             if let Err(error) = watchdog.pet() {
-                tracing::error!(%error, "the watchdog was not petted");
+                tracing::error!(%error, "cannot pet the watchdog");
             }
         }
     }
 
-    /// Where it is permitted, nothing comes after this.
+    /// Does not return if the reset is permitted.
     fn reset(&self, why: &str) {
         tracing::error!(why, "resetting this machine");
         match self.options.power {
             PowerPolicy::None => tracing::warn!("the machine is left as it is"),
             PowerPolicy::System => {
                 let error = effects::reset();
-                tracing::error!(%error, "TSK-1508: this machine could not be reset; what runs is stopped");
+                tracing::error!(%error, "TSK-1508: this machine could not be reset; stopping its resources instead");
             }
         }
     }
@@ -463,7 +459,7 @@ impl Guard {
     }
 }
 
-/// One guard a data folder.
+/// Ensures one guard per data directory.
 fn lock(layout: &Layout) -> Result<File, GuardError> {
     let path = layout.guard_lock();
     let mut file = OpenOptions::new()

@@ -1,9 +1,8 @@
-//! The guard as a program of its own.
+//! The guard as a separate executable.
 //!
-//! A guard keeps all of its memory from the disk, and the file that it runs is most of that. So `tasuki guard`
-//! turns into `tasuki-guard`, which has in it what a guard needs and nothing else: the same process, with the
-//! same words in the list of processes. Where that program is missing or of another build, `tasuki` is the
-//! guard itself, as large as it is.
+//! The guard locks all of its memory, and its executable is most of that. So `tasuki guard` executes the
+//! small `tasuki-guard`, keeping its pid and command line. If that file is missing or from another build,
+//! `tasuki` itself runs the guard.
 
 use std::{
     convert::Infallible,
@@ -27,14 +26,14 @@ use rustix::fs::{MemfdFlags, memfd_create};
 use super::{GuardOptions, run};
 use crate::log;
 
-/// The program's file.
+/// The executable's file name.
 const FILE: &str = "tasuki-guard";
-/// Where packages have it, seen from the folder of `tasuki`.
+/// Its packaged location, relative to the directory of `tasuki`.
 const PACKAGED: &str = "../lib/tasuki";
-/// What people and their scripts know both processes of a server by.
+/// The process name by which operators and scripts know both guard and node.
 const KNOWN_AS: &CStr = c"tasuki";
 
-/// The guard's work, in the smaller program if it can be had. `tasuki` is the program that runs.
+/// Runs the guard, in the smaller executable if possible. `tasuki` is the path of the running executable.
 #[must_use]
 pub fn work(options: GuardOptions, tasuki: &Path) -> ExitCode {
     let why = match turn(&options, tasuki) {
@@ -45,7 +44,7 @@ pub fn work(options: GuardOptions, tasuki: &Path) -> ExitCode {
     end(options)
 }
 
-/// What `tasuki-guard` does: the guard's work, as the `tasuki` says that has turned into it.
+/// The `main` of `tasuki-guard`: runs the guard with the options that `tasuki` passed.
 #[must_use]
 pub fn main() -> ExitCode {
     let mut words = std::env::args_os();
@@ -54,10 +53,10 @@ pub fn main() -> ExitCode {
         println!("{}", build());
         return ExitCode::SUCCESS;
     }
-    // It has `tasuki` for its first word otherwise.
+    // When `tasuki` executes it, `argv[0]` is `tasuki`.
     let typed = Path::new(&name).file_name() == Some(OsStr::new(FILE));
     let Some(options) = (!typed).then(take_options).and_then(Result::ok) else {
-        eprintln!("{FILE} is what `tasuki guard` turns into: start that");
+        eprintln!("{FILE} is not meant to be run directly: run `tasuki guard`");
         return ExitCode::from(2);
     };
     let _a_name_only = prctl::set_name(KNOWN_AS);
@@ -72,18 +71,18 @@ fn end(options: GuardOptions) -> ExitCode {
     })
 }
 
-/// What the program says of itself: the same only where both are of one build.
+/// The version string, which is equal only within one build.
 fn build() -> String {
     format!("{FILE} {} ({})", env!("CARGO_PKG_VERSION"), env!("TASUKI_SOURCES"))
 }
 
-/// Returns only why it cannot.
+/// Executes `tasuki-guard`. Returns only on failure.
 fn turn(options: &GuardOptions, tasuki: &Path) -> Result<Infallible, String> {
     let (path, file) = find(tasuki)?;
     let failed = |error: io::Error| format!("{}: {error}", path.display());
-    // Also while it is being replaced, what is asked here is what runs then.
+    // Through the descriptor, so that the file that is checked is the one that runs, even during an upgrade.
     let program = format!("/proc/self/fd/{}", file.as_raw_fd());
-    // One that cannot run at all is noticed here, while there is another way.
+    // Also detects an executable that cannot run, while the fallback is still possible.
     let said = Command::new(&program).arg("--version").stdin(Stdio::null()).output().map_err(failed)?;
     let said = String::from_utf8_lossy(&said.stdout);
     let said = said.lines().next().unwrap_or_default();
@@ -113,7 +112,7 @@ fn find(tasuki: &Path) -> Result<(PathBuf, File), String> {
     Err(format!("there is no {FILE} beside it; install both"))
 }
 
-/// A file in memory, as standard input of the program that follows.
+/// A memfd with the options, as standard input for the next executable.
 fn leave_options(options: &GuardOptions) -> io::Result<File> {
     let mut file = File::from(memfd_create("options", MemfdFlags::CLOEXEC)?);
     file.write_all(&serde_json::to_vec(options)?)?;
@@ -160,7 +159,7 @@ mod tests {
         assert_eq!(format!("{arrived:?}"), format!("{:?}", options()));
     }
 
-    /// None of these is turned into: the test goes on.
+    /// None of these files is executed in place of the test.
     #[test]
     fn a_program_that_is_missing_or_of_another_build_is_left_alone_with_the_reason() {
         let folder = tempfile::tempdir().unwrap();

@@ -1,5 +1,5 @@
-//! What guard and node say to each other: one JSON text a packet, over a socket pair that the
-//! node inherits as its standard input. Order is kept and packets stay whole.
+//! The protocol between guard and node: one JSON message per packet, over a `SOCK_SEQPACKET` pair that the
+//! node inherits as its standard input.
 
 use std::{
     io,
@@ -16,45 +16,44 @@ use tasuki_core::{
     time::{Timestamp, millis},
 };
 
-/// Set for the node: the number of the descriptor that is the socket. It is standard input, so
-/// that the node needs no unsafe call to take it over.
+/// Set for the node: the socket's descriptor. It is standard input, so that the node needs no unsafe call to
+/// own it.
 pub const SOCKET_VARIABLE: &str = "TASUKI_GUARD_FD";
-/// Set for the node: the guard's process number.
+/// Set for the node: the guard's pid.
 pub const GUARD_PID_VARIABLE: &str = "TASUKI_GUARD_PID";
 /// The variable with the number of nodes that the guard has started, this one included.
 pub const STARTS_VARIABLE: &str = "TASUKI_NODE_STARTS";
-/// Set by a guard that ends what systemd runs, which one of an earlier version does not.
+/// Set by a guard that stops systemd units, which older ones do not.
 pub const ENDS_UNITS_VARIABLE: &str = "TASUKI_GUARD_ENDS_UNITS";
-/// No packet is longer.
+/// Maximum size of a packet.
 const PACKET_LIMIT: usize = 4096;
 
 /// From the node to its guard.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "say", rename_all = "snake_case")]
 pub enum ToGuard {
-    /// The times that the cluster is configured for.
+    /// The cluster's configured timing.
     Times {
-        /// How long a lease lasts.
         #[serde(with = "millis")]
         lease: Duration,
-        /// What the guard has, after a lease's end, to stop everything.
+        /// The guard's time to stop everything after lease expiry.
         #[serde(with = "millis")]
         guard_budget: Duration,
-        /// What becomes of this server when a part of the node hangs.
+        /// The action when a part of the node hangs.
         #[serde(default)]
         on_hang: OnHang,
     },
-    /// The lease now ends then.
+    /// Extends the lease to `end`.
     Renew {
         /// Boot clock.
         end: Timestamp,
     },
-    /// The lease is given back; answered with the same number once nothing runs (R7).
+    /// Releases the lease. Answered with the same id once nothing runs (R7).
     EndLease {
         /// Chosen by the node.
         id: u64,
     },
-    /// Stop everything, this node too, as at a lease's end.
+    /// Self-fence: stop everything, including this node, as at lease expiry.
     StandDown {
         /// For the log.
         why: String,
@@ -64,9 +63,8 @@ pub enum ToGuard {
         /// For the log.
         why: String,
     },
-    /// A part of the node moved at that moment (O9).
+    /// A liveness heartbeat from one part of the node.
     Alive {
-        /// Which.
         part: Watched,
         /// Boot clock.
         at: Timestamp,
@@ -76,14 +74,14 @@ pub enum ToGuard {
         /// For the log.
         why: String,
     },
-    /// This server is to stop, and this is to follow; or it is not (any more).
+    /// This server is shutting down, and `after` follows. `None` cancels that.
     Leaves {
-        /// What becomes of the machine.
+        /// The action on the machine.
         after: Option<AfterStop>,
     },
-    /// The node has stopped cleanly and is about to end: the guard ends with it.
+    /// The node has stopped cleanly and is about to exit. The guard exits with it.
     Leave {
-        /// What becomes of the machine.
+        /// The action on the machine.
         after: AfterStop,
     },
 }
@@ -94,26 +92,26 @@ pub enum ToGuard {
 pub enum ToNode {
     /// The first packet.
     Welcome {
-        /// When the lease ends that a node before this one had, if it has not ended: what runs
-        /// may be adopted (R6).
+        /// The expiry of a previous node's lease, if that is still valid. Running resources may then be
+        /// adopted (R6).
         lease_end: Option<Timestamp>,
-        /// The time-out in milliseconds of the watchdog that the guard has armed.
+        /// The timeout of the guard's watchdog, in milliseconds.
         #[serde(default)]
         watchdog_ms: Option<u64>,
     },
     /// Nothing runs, and the lease has ended.
     LeaseEnded {
-        /// The number that was asked with.
+        /// The id of the request.
         id: u64,
     },
     /// Stop cleanly, then leave.
     Stop,
 }
 
-/// Two connected ends, both closed on exec, neither ever blocking.
+/// A non-blocking, close-on-exec socket pair.
 ///
 /// # Errors
-/// When the kernel has none to give.
+/// If it cannot be created.
 pub fn pair() -> io::Result<(OwnedFd, OwnedFd)> {
     let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
     Ok(socketpair(AddressFamily::UNIX, SocketType::SEQPACKET, flags, None)?)

@@ -1,5 +1,5 @@
-//! The watchdog device: it resets the machine when nobody pets it. It runs from the moment in which it is
-//! opened, so every way out of here closes it in order.
+//! The watchdog device, which resets the machine unless it is petted. Opening starts it, so every exit path
+//! here closes it properly.
 
 use std::{
     fs::{File, OpenOptions},
@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-/// No device is asked for more.
+/// The longest timeout that is tried, in seconds.
 const LONGEST: i32 = 600;
 
 /// An open, and so running, watchdog.
@@ -17,12 +17,12 @@ const LONGEST: i32 = 600;
 pub(super) struct Watchdog {
     device: File,
     timeout: Duration,
-    /// Closed without the letter, as when its guard is killed, it goes on.
+    /// It supports magic close: it keeps running if the guard is killed.
     outlives_its_guard: bool,
 }
 
 impl Watchdog {
-    /// Opens the device and asks for a time-out; it may take only a longer one, which is used then.
+    /// Opens the device and requests a timeout. A longer one is used if the device accepts no shorter.
     pub(super) fn open(path: &Path, wanted: Duration) -> io::Result<Self> {
         let mut device = OpenOptions::new().write(true).open(path)?;
         let fd = device.as_raw_fd();
@@ -30,7 +30,7 @@ impl Watchdog {
         match nearest(asked, |seconds| kernel::set_timeout(fd, seconds)) {
             Ok(seconds) => {
                 let timeout = Duration::from_secs(u64::try_from(seconds).unwrap_or(u64::MAX));
-                // One that does not say what it can is taken for one of the many that can.
+                // Assume magic close if the device does not report its options: most have it.
                 let outlives_its_guard = kernel::closes_by_letter(fd).unwrap_or(true);
                 Ok(Self { device, timeout, outlives_its_guard })
             }
@@ -45,7 +45,7 @@ impl Watchdog {
         self.timeout
     }
 
-    /// The time-out, where the machine is reset for certain when the guard is gone.
+    /// The timeout, if the machine is certain to be reset when the guard dies.
     pub(super) fn certain(&self) -> Option<Duration> {
         self.outlives_its_guard.then_some(self.timeout)
     }
@@ -59,16 +59,16 @@ impl Watchdog {
     }
 }
 
-/// The letter allows a watchdog to be closed without a reset.
+/// Magic close: writing `V` stops the watchdog when the device is closed.
 fn close(device: &mut File) -> io::Result<()> {
     device.write_all(b"V")
 }
 
-/// The time-out nearest to the one asked for that the device takes, in seconds; longer ones are tried after it.
+/// Sets the requested timeout, or the next longer one that the device accepts. In seconds.
 fn nearest(asked: i32, mut set: impl FnMut(i32) -> io::Result<i32>) -> io::Result<i32> {
     let first = match set(asked) {
         Err(error) if error.kind() == io::ErrorKind::InvalidInput => error,
-        // Some take another one than they were asked for.
+        // Some devices adjust the value themselves.
         answer => return answer,
     };
     (asked.saturating_add(1)..=LONGEST).find_map(|seconds| set(seconds).ok()).ok_or(first)

@@ -1,4 +1,4 @@
-//! A guard with a small node under it.
+//! Tests of a real guard with a minimal node.
 
 use std::{
     ffi::OsString,

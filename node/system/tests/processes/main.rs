@@ -1,7 +1,7 @@
-//! Real processes: programs in their confinement, and a guard with a small node under it.
+//! Tests with real processes: confined programs, and a guard with a minimal node.
 //!
-//! This binary plays every role itself (`/proc/self/exe` is the trampoline), so it has a runner of
-//! its own instead of the usual one. It takes the usual filter words, `--exact` and `--list`.
+//! This binary acts in every role (`/proc/self/exe` is the trampoline), so it has its own test runner. It
+//! accepts name filters, `--exact` and `--list`.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
 mod guard;

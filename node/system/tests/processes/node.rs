@@ -1,4 +1,4 @@
-//! A node that does what a test tells it, over a socket in its run folder.
+//! A minimal node that tests control through a socket in its runtime directory.
 
 use std::{
     ffi::OsString,

@@ -1,4 +1,4 @@
-//! The paths over which this machine reaches one disk, as the kernel lists them.
+//! Finds all paths from this machine to one disk, through sysfs.
 
 use std::{
     collections::BTreeSet,
@@ -7,8 +7,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The devices of all paths to the disk that is configured as `disk`: a multipath device, one of its paths, or a
-/// partition of either. Of what is nothing of that, itself.
+/// The devices of all paths to `disk`, which may be a multipath device, one of its paths, or a partition of
+/// either. For anything else, `disk` itself.
 pub(super) fn of(disk: &Path) -> Vec<PathBuf> {
     let found = fs::metadata(disk).ok().filter(|meta| meta.file_type().is_block_device()).map(|meta| {
         let (major, minor) = (nix::libc::major(meta.rdev()), nix::libc::minor(meta.rdev()));
@@ -20,7 +20,7 @@ pub(super) fn of(disk: &Path) -> Vec<PathBuf> {
     }
 }
 
-/// The names of the SCSI disks that are the same as the one with this number.
+/// The names of the SCSI disks with the same WWID as the device `major:minor`.
 fn names(sys: &Path, number: &str) -> BTreeSet<String> {
     let Ok(device) = sys.join("dev/block").join(number).canonicalize() else { return BTreeSet::new() };
     let disks = below(&device);
@@ -30,13 +30,13 @@ fn names(sys: &Path, number: &str) -> BTreeSet<String> {
     same.filter_map(|entry| entry.file_name().into_string().ok()).collect()
 }
 
-/// What a disk says of itself is the same over every path.
+/// The WWID, which is the same on every path.
 fn identity(disk: &Path) -> Option<String> {
     let text = fs::read_to_string(disk.join("device/wwid")).ok()?;
     Some(text.trim().to_owned()).filter(|text| !text.is_empty())
 }
 
-/// The whole disks of which a device is made: itself, or what is below a partition or a multipath device.
+/// The whole disks under a device: itself, or those below a partition or a multipath device.
 fn below(device: &Path) -> Vec<PathBuf> {
     if device.join("partition").exists() {
         return device.parent().map(below).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Over a disk in memory that keeps the rules of SPC-4 for registrants-only reservations.
+//! Tests against an in-memory disk that follows SPC-4 for registrants-only reservations.
 
 #![allow(clippy::unwrap_used)]
 

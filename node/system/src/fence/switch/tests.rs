@@ -1,4 +1,4 @@
-//! With agents and scripts in shell, as operators write them.
+//! Tests with fence agents and scripts written in shell.
 
 #![allow(clippy::unwrap_used)]
 

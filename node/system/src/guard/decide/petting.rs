@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use tasuki_core::time::Timestamp;
 
-/// The watchdog's part of the promise.
+/// The timing that makes a watchdog reset come before a takeover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WatchdogRule {
     /// The machine is reset when the watchdog was not petted for this long.
     pub timeout: Duration,
-    /// What the guard has, after a lease's end, to stop everything.
+    /// The guard's time to stop everything after lease expiry.
     pub budget: Duration,
     /// What a slow watchdog adds to the takeover wait: see [`watchdog_cost`].
     pub cost: Duration,
@@ -18,9 +18,8 @@ pub struct WatchdogRule {
 impl WatchdogRule {
     /// Whether the watchdog may be petted (R9, R10).
     ///
-    /// With a lease: only while the reset that this petting puts off still comes by the time
-    /// everything must have stopped. Without a lease: only when nothing runs, because then there
-    /// is nothing that a reset would have to stop.
+    /// With a lease: only if the postponed reset would still come by the time everything must have stopped.
+    /// Without a lease: only if nothing runs.
     #[must_use]
     pub fn may_pet(&self, now: Timestamp, lease_end: Option<Timestamp>, runs: bool) -> bool {
         match lease_end {
@@ -30,9 +29,9 @@ impl WatchdogRule {
     }
 }
 
-/// How much a watchdog adds to the takeover wait: what its time-out is longer than three quarters
-/// of the lease and the budget. (Petting must be allowed for some time after each renewal, here
-/// for a quarter of the lease.) `config check` says so to the operator.
+/// How much a watchdog adds to the takeover wait: the excess of its timeout over three quarters of the lease
+/// plus the budget. The remaining quarter is the window for petting after each renewal. `config check`
+/// reports this cost.
 #[must_use]
 pub fn watchdog_cost(timeout: Duration, lease: Duration, budget: Duration) -> Duration {
     timeout.saturating_sub(lease * 3 / 4 + budget)
