@@ -144,7 +144,7 @@ async fn ctrl_c_leaves_the_work_going_on_and_says_so() {
     }
     let done = done.await.unwrap();
     assert_eq!(
-        (done.status.code(), err(&done).contains("goes on by itself")),
+        (done.status.code(), err(&done).contains("the operation continues")),
         (Some(130), true),
         "{}",
         err(&done)
@@ -202,7 +202,7 @@ async fn each_error_has_its_exit_code() {
 async fn without_a_quorum_status_answers_and_changes_are_refused() {
     let (data, _stop) = served(app(FakeNode::without_quorum(Registry::running()), willing())).await;
     let status = run(data.path(), &["cluster", "status"]).await;
-    assert!(out(&status).contains("No quorum confirms this"), "{status:?}");
+    assert!(out(&status).contains("No quorum: this is the last state"), "{status:?}");
     let stop = run(data.path(), &["group", "stop", "web"]).await;
     assert_eq!((stop.status.code(), err(&stop).contains("TSK-1620")), (Some(5), true));
 }

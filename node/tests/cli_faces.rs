@@ -317,7 +317,7 @@ async fn what_has_no_meaning_here_says_what_to_use() {
     cluster.instead("clplogcc -h lala", "--address SERVER").await;
     cluster.instead("clpmdctrl -a md1", "clpgrp -s GROUP").await;
     cluster.instead("clpcl -s --web", "systemctl restart tasuki").await;
-    cluster.instead("clpstdn -h lala", "leave it out").await;
+    cluster.instead("clpstdn -h lala", "omit it").await;
     assert_eq!(cluster.ok("clpmdstat -l").await, "\n");
     let unknown = cluster.typed("clpdown -x").await;
     assert!(unknown.code == Some(2) && unknown.err.contains("it knows -r, -h"), "{unknown:?}");

@@ -21,7 +21,7 @@ async fn a_monitor_is_suspended_and_resumed_and_its_recovery_is_tried() {
     let run = |arguments: &'static [&'static str]| run(data.path(), arguments);
 
     let suspended = run(&["monitor", "suspend", "app-watch", "--for", "2h", "--because", "a debugger"]).await;
-    assert!(suspended.code == Some(0) && suspended.out.contains("does not look"), "{suspended:?}");
+    assert!(suspended.code == Some(0) && suspended.out.contains("is suspended"), "{suspended:?}");
     let status = run(&["monitor", "status", "app-watch"]).await;
     assert!(status.out.contains("suspended until 20") && !status.out.contains("ping"), "{status:?}");
     let explained = run(&["explain", "web"]).await;
@@ -35,7 +35,7 @@ async fn a_monitor_is_suspended_and_resumed_and_its_recovery_is_tried() {
     let refused = run(&["monitor", "fail", "app-watch", "--yes"]).await;
     assert!(refused.code == Some(4) && refused.err.contains("TSK-1635"), "{refused:?}");
     let resumed = run(&["monitor", "resume", "app-watch"]).await;
-    assert!(resumed.code == Some(0) && resumed.out.contains("looks again"), "{resumed:?}");
+    assert!(resumed.code == Some(0) && resumed.out.contains("is resumed"), "{resumed:?}");
     let again = run(&["monitor", "resume", "app-watch"]).await;
     assert!(again.code == Some(4) && again.err.contains("TSK-1636"), "{again:?}");
 

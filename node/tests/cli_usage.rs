@@ -51,7 +51,7 @@ fn a_configuration_is_checked_without_a_cluster() {
     fs::write(&file, tasuki_config::to_toml(&support::config())).unwrap();
     let (code, stdout, stderr) = run(&["config", "check", file.to_str().unwrap()]);
     assert_eq!(code, Some(0), "{stderr}");
-    assert!(stdout.contains("no mistakes"), "{stdout}");
+    assert!(stdout.contains("no errors"), "{stdout}");
     fs::write(&file, "[cluster]\nnmae = \"x\"\n").unwrap();
     let (code, _, stderr) = run(&["config", "check", file.to_str().unwrap()]);
     assert_eq!(code, Some(1));

@@ -115,7 +115,7 @@ fn a_watch_writes_and_reads_until_the_database_is_gone_or_it_is_told_to_end() {
 fn what_names_no_database_is_said_at_once() {
     for (words, said) in [
         (&["watch-database", "w", "-d", "orcl"][..], "postgresql://"),
-        (&["watch-database", "w; DROP", "-d", "mysql://a"], "name of a watch"),
+        (&["watch-database", "w; DROP", "-d", "mysql://a"], "watcher name"),
         (&["watch-database", "w", "-d", "mysql://a", "-i", "0"], "1..=10000"),
         (&["watch-database", "w"], "--connect"),
     ] {

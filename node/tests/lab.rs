@@ -297,11 +297,11 @@ fn a_folder_that_is_to_be_kept_outlives_the_lab_until_that_is_taken_down_again()
 #[test]
 fn mistakes_change_nothing() {
     let mut lab = Lab::up(None);
-    refused(&lab.run(&[]), 4, "a lab runs already");
+    refused(&lab.run(&[]), 4, "a lab is already running");
     refused(&lab.run(&["kill", "kikki"]), 3, "did you mean kiki?");
     refused(&lab.run(&["cut", "kiki", "pubic"]), 3, "did you mean public?");
     refused(&lab.run(&["start", "mimi"]), 4, "mimi is on already");
-    assert!(lab.done(&["heal"]).contains("no cable was cut"));
+    assert!(lab.done(&["heal"]).contains("no link was cut"));
     assert!(all_up(&lab.status()));
     // Suspended as by Ctrl-Z, it is taken down nevertheless.
     lab.signal(Signal::SIGSTOP);

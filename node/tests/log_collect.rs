@@ -99,11 +99,7 @@ async fn clocks_are_shown_with_what_keeps_them() {
         clocks.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect();
     assert_eq!(
         lines,
-        [
-            "SERVER CLOCK KEPT RIGHT BY",
-            "kiki the others are compared with it chronyd",
-            "lala not known: cannot be queried"
-        ]
+        ["SERVER CLOCK SYNCHRONISED BY", "kiki reference chronyd", "lala unknown: cannot be queried"]
     );
 }
 

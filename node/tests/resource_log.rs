@@ -107,7 +107,7 @@ async fn the_command_prints_time_server_and_text() {
     assert_eq!(json["lines"].as_array().map(Vec::len), Some(3));
     assert_eq!((&json["lines"][0]["at"], &json["lines"][0]["server"]), (&1000.into(), &"kiki".into()));
     let none = run(data.path(), &["resource", "log", "app", "--since", "1m"]).await;
-    assert!(none.out.is_empty() && none.err.contains("has printed nothing"), "{none:?}");
+    assert!(none.out.is_empty() && none.err.contains("has no recorded output"), "{none:?}");
     let unknown = run(data.path(), &["resource", "log", "ap"]).await;
     assert!(unknown.err.contains("TSK-1700"), "{unknown:?}");
 }

@@ -92,7 +92,7 @@ fn verify(stage: &Mirrored, active: usize, other: usize) {
     let area = File::options().read(true).write(true).open(stage.place(other, "data")).unwrap();
     area.write_all_at(&[0x5a; 8192], PLANTED).unwrap();
     let (ok, text) = say(&["verify", DISK]);
-    assert!(!ok && text.contains("8.0 KiB differ, in 1 places"), "{text}");
+    assert!(!ok && text.contains("8.0 KiB differ, in 1 ranges"), "{text}");
     let (_, text) = say(&["verify", DISK, "--repair"]);
     assert!(text.contains("8.0 KiB differ"), "{text}");
     println!("verify --repair: {text}");
@@ -194,7 +194,7 @@ fn is_recorded(stage: &Mirrored, on: usize, winner: &str, loser: &str) {
     let (ok, detail) = done(stage.said(on, &["mirror", "detail", DISK]));
     let forced = detail.lines().find(|line| line.starts_with("forced"));
     let forced = forced.unwrap_or_else(|| panic!("{detail}"));
-    assert!(ok && forced.contains(&format!("from the copy on {winner} at ")), "{forced}");
+    assert!(ok && forced.contains(&format!("from the replica on {winner} at ")), "{forced}");
     assert!(forced.ends_with(&format!("instead of {loser}")), "{forced}");
     println!("{forced}\n{history}");
 }

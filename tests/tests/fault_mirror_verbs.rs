@@ -92,10 +92,10 @@ fn nothing_differs(stage: &Mirrored, active: usize) {
         (ended.success(), text(&child.wait_with_output().unwrap()))
     };
     let (ok, said) = answered("n\n");
-    assert!(!ok && said.contains("do not differ. Copy everything all the same?"), "{said}");
+    assert!(!ok && said.contains("do not differ. Copy everything anyway?"), "{said}");
     assert!(said.contains("TSK-1817"), "{said}");
     let (ok, said) = answered("y\n");
-    assert!(ok && said.contains("do not differ. Copy everything all the same?"), "{said}");
+    assert!(ok && said.contains("do not differ. Copy everything anyway?"), "{said}");
     done(stage.await_whole());
 }
 
@@ -120,14 +120,14 @@ fn by_other_names(stage: &Mirrored, active: usize) {
     assert!(code == Some(0) && whole(&status) && joined(&status).contains(&format!("{DISK} kiki lala")));
     assert_eq!(typed(&format!("clpmdstat --mirror {DISK}")), (Some(0), status));
 
-    let good = format!("every copy of {DISK} is up to date\n");
+    let good = format!("every replica of {DISK} is up to date\n");
     let wait = format!("clpmdctrl --rwait {DISK} -timeout 120 -rcancel");
     assert_eq!(typed(&format!("clpmdctrl --rwait {DISK}")), (Some(0), good), "nothing is begun");
     let (code, said) = typed(&format!("clpmdctrl --recovery {DISK}"));
     assert!(code != Some(0) && said.contains("TSK-1817"), "{said}");
     let (own, other) = (NAMES[active], NAMES[1 - active]);
     for all in [format!("clpmdctrl --force {DISK}"), format!("yes | clpmdctrl -f {own} {DISK}")] {
-        assert_eq!(typed(&all), (Some(0), format!("{DISK} is copied from {own} to {other}\n")));
+        assert_eq!(typed(&all), (Some(0), format!("{DISK} is resyncing from {own} to {other}\n")));
         assert_eq!(typed(&wait).0, Some(0));
     }
     let (code, said) = typed(&format!("clpmdctrl -f nobody {DISK}"));
@@ -335,7 +335,7 @@ fn create(stage: &Mirrored) {
     let there = stage.cluster.lab().run(active, &["ls", &folder.display().to_string()]).unwrap();
     assert_eq!(text(&there), "lost+found\n", "it is a new file system");
     let (ok, said) = done(stage.said(active, &["mirror", "detail", NEW]));
-    assert!(ok && said.contains("good copies  kiki, lala"), "{said}");
+    assert!(ok && said.contains("up to date   kiki, lala"), "{said}");
     println!("{said}");
 }
 

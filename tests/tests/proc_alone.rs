@@ -47,7 +47,10 @@ fn who_is_alone_does_not_show_what_it_has_stopped_as_online() {
         let (out, error) = (String::from_utf8_lossy(&said.stdout), String::from_utf8_lossy(&said.stderr));
         assert_eq!(said.status.code(), UNREACHABLE, "{words:?}: {error}");
         assert!(!out.is_empty(), "{words:?} shows nothing: {error}");
-        assert!(format!("{out}{error}").contains("No quorum confirms this"), "{words:?}: {out}{error}");
+        assert!(
+            format!("{out}{error}").contains("No quorum: this is the last state"),
+            "{words:?}: {out}{error}"
+        );
     }
     // What changes something is not done on a guess.
     assert!(ask(&["group", "start", GROUP, "--no-wait"]).stdout.is_empty());

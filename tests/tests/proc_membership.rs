@@ -189,7 +189,7 @@ fn servers_come_and_go_and_the_service_runs_on() {
 
     // One that is up, stopped in order by the same command.
     let said = must(&trio.servers[0], &["server", "remove", "nana", "--stop", "--yes"]);
-    assert!(said.contains("nana is no member any more"), "{said}");
+    assert!(said.contains("nana is no longer a member"), "{said}");
     nana.stop().unwrap();
     assert_eq!(state(&trio, "nana"), None);
     let log = trio.servers[0].log();

@@ -45,7 +45,7 @@ pub struct CommandLine {
 
 /// Options that every command accepts.
 #[derive(Clone, Debug, Args)]
-#[command(next_help_heading = "Global options")]
+#[command(next_help_heading = "Options of every command")]
 pub struct Options {
     /// This server's data directory, which holds the node's local socket
     #[arg(
