@@ -220,7 +220,7 @@ async fn r24_strangers_are_refused_with_the_reason() {
     let Err(RegisterError::Unusable(why)) = pair.answers(&pair.client(&other.kiki)).await else {
         panic!("another cluster's server got an answer")
     };
-    assert!(why.contains("certificate is of another cluster") && why.contains("TSK-1111"), "{why}");
+    assert!(why.contains("certificate belongs to another cluster") && why.contains("TSK-1111"), "{why}");
 
     // A person of the right cluster, and somebody without a certificate.
     let person = pair.kiki.issue_operator("aoi", Role::Admin, Duration::from_secs(3600)).unwrap().0;

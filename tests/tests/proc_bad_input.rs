@@ -228,7 +228,7 @@ fn a_second_cluster_on_the_same_network_disturbs_nobody() {
     let said = refused(
         &tasuki(&third, &["cluster", "join", &address, "--token", &token, "--server", "mimi"]).unwrap(),
     );
-    says(&said, &["TSK-1", "not of the cluster that issued this token"]);
+    says(&said, &["TSK-1", "does not belong to the cluster that issued this token"]);
     assert!(!third.join("identity/server.pem").exists());
 
     std::thread::sleep(Duration::from_secs(2));

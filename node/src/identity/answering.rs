@@ -1,4 +1,4 @@
-//! How a member makes sure which server answers it, whatever year either of them believes in.
+//! Verifies the server certificate of the member that is being called, independently of either clock.
 
 use std::sync::Arc;
 
@@ -20,7 +20,8 @@ use super::{
     tls::{choose_provider, server_domain},
 };
 
-/// Takes the certificate of the server that was meant. Its dates do not count; a key that the registry has given up does.
+/// Accepts the certificate of the expected server, ignoring its validity dates, unless the registry has
+/// revoked its key.
 #[derive(Debug)]
 pub(super) struct Answering {
     signed: Arc<WebPkiServerVerifier>,
@@ -28,7 +29,6 @@ pub(super) struct Answering {
 }
 
 impl Answering {
-    /// By these authorities, and by what is known of the registry.
     pub fn of(authorities: RootCertStore, registered: Registered) -> Result<Self, IdentityError> {
         choose_provider();
         let signed = WebPkiServerVerifier::builder(Arc::new(authorities)).build();
@@ -36,7 +36,7 @@ impl Answering {
         Ok(Self { signed, registered })
     }
 
-    /// The way to this server, with what is shown there.
+    /// Configures `endpoint` to verify the server `to`, and to present the client identity in `shown`.
     pub fn way(
         self,
         endpoint: Endpoint,

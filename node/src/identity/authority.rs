@@ -1,8 +1,8 @@
-//! Whom a joining server talks to: found out from the token, before the secret is sent.
+//! Verifies the cluster that a joining server talks to against the token, before the secret is sent.
 //!
-//! Two connections are made. The first sends nothing: it only reads the chain that the other end
-//! presents, and accepts it if it leads to the authority whose fingerprint is in the token. The
-//! second one trusts that authority and nothing else; over it the secret may go.
+//! Two connections are made. The first sends nothing: it only reads the chain that the other end presents,
+//! and accepts it if it leads to the CA whose fingerprint is in the token. The second one trusts only that
+//! CA, and carries the secret.
 
 use std::{
     net::SocketAddr,
@@ -37,20 +37,18 @@ use super::{
     tls::{explain_tls, server_domain},
 };
 
-/// A server of the token's cluster, and the authority that proves it.
+/// A verified server of the token's cluster, and its CA.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Authority {
-    /// Which server answered.
     pub server: ServerName,
-    /// The authority.
     anchor: TrustAnchor<'static>,
 }
 
 impl Authority {
-    /// For the call that sends the secret: trusts this authority and this server only.
+    /// Configures the endpoint for the call that sends the secret: it trusts only this CA and this server.
     ///
     /// # Errors
-    /// When the authority cannot be used.
+    /// If the CA cannot be used.
     pub fn way(&self, endpoint: Endpoint) -> Result<Endpoint, IdentityError> {
         let roots = RootCertStore::from_iter([self.anchor.clone()]);
         let answering = Answering::of(roots, Registered::default())?;
@@ -63,7 +61,7 @@ impl Authority {
 /// nothing of the token.
 ///
 /// # Errors
-/// When nobody answers within `patience`, or not that cluster.
+/// If nothing answers within the timeout `patience`, or another cluster does.
 pub async fn verify_authority(
     address: SocketAddr,
     token: &Token,
@@ -120,7 +118,7 @@ impl TokenVerifier {
         let authority = chain
             .iter()
             .find(|c| self.token.is_of(&pki::fingerprint(c)))
-            .ok_or("its authority is another one than the token names")?
+            .ok_or("its certificate authority does not match the token")?
             .clone()
             .into_owned();
         let (Caller::Server(server), _) = names_of(certificate)? else {

@@ -1,5 +1,4 @@
-//! Who is calling: read from the certificate that the TLS layer has verified, or from the local
-//! socket's peer credentials.
+//! Identifies a caller by its verified TLS certificate, or by the local socket's peer credentials.
 
 use std::fmt;
 
@@ -13,26 +12,20 @@ use tonic::{
 
 use super::{IdentityError, pki::key_in, recoveries};
 
-/// Who makes a call.
+/// An authenticated caller.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Caller {
     /// A server of this cluster.
     Server(ServerName),
-    /// A person with a certificate of this cluster.
-    Operator {
-        /// Who.
-        name: String,
-        /// What they may do.
-        role: Role,
-    },
+    /// A person or program with a certificate of this cluster.
+    Operator { name: String, role: Role },
     /// A process on this machine, over the local socket.
     Local {
-        /// Its user id.
         uid: u32,
-        /// Its user's name, or the id when there is none.
+        /// The user name, or the id if there is none.
         user: String,
     },
-    /// Nobody in particular.
+    /// A client without a certificate.
     Anonymous,
 }
 
@@ -42,16 +35,16 @@ impl fmt::Display for Caller {
             Self::Server(server) => write!(f, "server {server}"),
             Self::Operator { name, role } => write!(f, "{role} {name}"),
             Self::Local { user, .. } => write!(f, "local user {user}"),
-            Self::Anonymous => f.write_str("somebody without a certificate"),
+            Self::Anonymous => f.write_str("a client without a certificate"),
         }
     }
 }
 
-/// Who a chain of certificates speaks for. The TLS layer has already verified that the cluster's
-/// authority signed the first of them.
+/// The caller that a certificate chain identifies. The TLS layer has already verified that the cluster's CA
+/// signed the leaf.
 ///
 /// # Errors
-/// When it names another lineage (R24), or nobody.
+/// If it names another cluster ID (R24), or no holder.
 pub fn caller_from_certificates(
     chain: &[CertificateDer<'_>],
     lineage: &Lineage,
@@ -63,16 +56,16 @@ pub fn caller_from_certificates(
     }
     if found != *lineage {
         return Err(IdentityError::ForeignCertificate(format!(
-            "it belongs to lineage {found}, this registry is {lineage}"
+            "its cluster ID is {found}, but this cluster's is {lineage}"
         )));
     }
     Ok(caller)
 }
 
-/// Who makes this call, from what the transport noted about its connection.
+/// The caller of a request, from its connection information.
 ///
 /// # Errors
-/// When a certificate was presented that is not of this cluster.
+/// If the certificate belongs to another cluster.
 pub fn caller_of(extensions: &Extensions, lineage: &Lineage) -> Result<Caller, IdentityError> {
     if let Some(local) = extensions.get::<UdsConnectInfo>() {
         return Ok(local.peer_cred.map_or(Caller::Anonymous, |peer| {
@@ -88,21 +81,21 @@ pub fn caller_of(extensions: &Extensions, lineage: &Lineage) -> Result<Caller, I
     }
 }
 
-/// The key in the caller's certificate, which the TLS layer has verified; `None` for one without.
+/// The fingerprint of the key in the caller's verified certificate, if there is one.
 #[must_use]
 pub fn key_of(extensions: &Extensions) -> Option<Fingerprint> {
     let tls = extensions.get::<TlsConnectInfo<TcpConnectInfo>>();
     key_in(tls.and_then(TlsConnectInfo::peer_certs)?.first()?)
 }
 
-/// Whose certificate a connection shows, whatever the registry says of them by now.
+/// The holder of a connection's certificate, without checking its cluster ID or revocation.
 #[must_use]
 pub fn vouched_for(extensions: &Extensions) -> Option<Caller> {
     let chain = extensions.get::<TlsConnectInfo<TcpConnectInfo>>()?.peer_certs()?;
     names_of(chain.first()?).ok().map(|(caller, _)| caller)
 }
 
-/// The holder and the lineage that a certificate names.
+/// The holder and the cluster ID that a certificate names.
 pub(super) fn names_of(certificate: &CertificateDer<'_>) -> Result<(Caller, Lineage), String> {
     let parsed = webpki::EndEntityCert::try_from(certificate).map_err(|e| e.to_string())?;
     let (mut caller, mut lineage) = (None, None);

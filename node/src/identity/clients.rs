@@ -1,4 +1,4 @@
-//! Who shows a certificate to this server: people and programs outside, and other members.
+//! Verifies the client certificates of operators, programs and other members.
 
 use tasuki_core::ids::Lineage;
 use tokio_rustls::rustls::{
@@ -15,24 +15,23 @@ use super::{
     pki::key_in,
 };
 
-/// Lets in whom the cluster's authority has signed, as it is when they connect.
+/// Accepts certificates signed by a CA that the cluster trusts at the time of the handshake.
 #[derive(Debug)]
 pub(super) struct Clients {
-    /// Whose authorities have signed them.
     pub keys: Keys,
-    /// Whose certificates they are asked for: some libraries choose by that, and show none of another cluster.
+    /// The CA names in the certificate request. Some TLS libraries select a certificate by them.
     pub hints: Vec<DistinguishedName>,
-    /// For exports of volumes. Elsewhere each call is judged by itself, and some need no certificate.
+    /// Set for volume exports, which require a certificate. Other ports authorise each call, and some calls
+    /// need none.
     pub exports: Option<Exports>,
 }
 
-/// Exports of volumes over TCP read and write the disk past its file system, so servers and administrators may use them,
-/// and nobody who may only read or run groups.
+/// Access control for volume exports over TCP. They bypass the file system, so only servers and
+/// administrators may use them.
 #[derive(Debug)]
 pub(super) struct Exports {
-    /// R24: of this registry.
+    /// The cluster ID that certificates must name (R24).
     pub lineage: Lineage,
-    /// What that says of certificates.
     pub registered: Registered,
 }
 

@@ -1,22 +1,22 @@
-//! The dates in certificates. Those of people count. Those of members are for whoever goes by the calendar: browsers,
-//! `grpcurl`, `tasuki` on a laptop. Members go by the registry, which says whether a key is good still: a clock that is
-//! wrong by years, or a server that was off for as long, shuts nobody out.
+//! Validity dates of certificates. They are enforced for operators. In members' certificates they serve only
+//! ordinary TLS clients, such as browsers, `grpcurl` or `tasuki` on a laptop. Members check each other's keys
+//! against the registry instead, so a wrong clock or a long outage locks no server out.
 
 use std::time::Duration;
 
 use tasuki_core::time::WallTime;
 use tokio_rustls::rustls::pki_types::{CertificateDer, UnixTime};
 
-/// When every certificate of a member has begun, and none has ended: 2000-01-02. At this moment members are judged.
+/// The time at which members' certificates are verified, 2000-01-02: all of them are valid then.
 pub(super) fn in_any_year() -> UnixTime {
     UnixTime::since_unix_epoch(Duration::from_secs(946_771_200))
 }
 
-/// When a certificate ends by itself.
+/// A certificate's `notAfter`.
 pub(super) fn end_of(certificate: &CertificateDer<'_>) -> Option<WallTime> {
     let (_, whole, _) = element(certificate)?;
     let (_, mut rest, _) = element(whole)?;
-    // Version, serial number, algorithm and issuer stand before the dates.
+    // Skips the version, serial number, algorithm and issuer.
     for _ in 0..4 {
         rest = element(rest)?.2;
     }
@@ -31,10 +31,10 @@ pub(super) fn end_of(certificate: &CertificateDer<'_>) -> Option<WallTime> {
     Some(WallTime(date.0 + seconds * 1000))
 }
 
-/// How a time is written whose year has two digits (DER).
+/// The DER tag of `UTCTime`, which has a two-digit year.
 const UTC_TIME: u8 = 0x17;
 
-/// The first element of some DER: its kind, its content, and what comes behind it.
+/// Splits the first DER element into its tag, its content and the remaining input.
 fn element(der: &[u8]) -> Option<(u8, &[u8], &[u8])> {
     let [kind, first, rest @ ..] = der else { return None };
     let (length, rest) = match first.checked_sub(0x80) {

@@ -1,119 +1,119 @@
-//! What can be wrong with an identity, a certificate or a token, each with its code and remedy.
+//! Errors of identities, certificates and join tokens, with their codes and remedies.
 
 use std::{io, path::PathBuf};
 
 /// An identity, certificate or token that cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
-    /// The folder is taken.
+    /// The directory already has an identity.
     #[error("{} already holds the identity of {holds}", place.display())]
     Exists {
-        /// The identity folder.
+        /// The identity directory.
         place: PathBuf,
-        /// Whose it is.
+        /// The identity found.
         holds: String,
     },
-    /// The folder is empty.
+    /// The directory has no identity.
     #[error("{} holds no identity", place.display())]
     Missing {
-        /// The identity folder.
+        /// The identity directory.
         place: PathBuf,
     },
-    /// Somebody else's folder.
+    /// The directory belongs to another server or cluster.
     #[error("{} holds the identity of {holds}, not of {wanted}", place.display())]
     Another {
-        /// The identity folder.
+        /// The identity directory.
         place: PathBuf,
-        /// Whose it is.
+        /// The identity found.
         holds: String,
-        /// Whose it was meant to be.
+        /// The identity expected.
         wanted: String,
     },
-    /// Others may read a key.
-    #[error("{} may be read or changed by others than its owner (mode {mode:04o})", place.display())]
+    /// A key or its directory has insecure permissions.
+    #[error("{} is accessible to users other than its owner (mode {mode:04o})", place.display())]
     Exposed {
-        /// The file or folder.
+        /// The file or directory.
         place: PathBuf,
         /// Its permissions.
         mode: u32,
     },
-    /// A file that is not what it should be.
+    /// A file is corrupt, or does not match the others.
     #[error("{}: {why}", place.display())]
     Damaged {
         /// The file.
         place: PathBuf,
-        /// What is wrong.
+        /// The defect.
         why: String,
     },
     /// A file that cannot be read or written.
     #[error("{}: {source}", place.display())]
     Files {
-        /// The file or folder.
+        /// The file or directory.
         place: PathBuf,
-        /// The system's word for it.
+        /// The operating system's error.
         source: io::Error,
     },
-    /// A name that does not fit into a certificate.
-    #[error("{what} name {name:?} cannot stand in a certificate: {why}")]
+    /// A name is invalid in a certificate.
+    #[error("{what} name {name:?} is invalid in a certificate: {why}")]
     Name {
         /// `server`, `operator` or `cluster`.
         what: &'static str,
         /// The name.
         name: String,
-        /// What is wrong with it.
+        /// The rule that it breaks.
         why: &'static str,
     },
     /// Text that is not a join token.
     #[error("this is not a join token: {0}")]
     TokenForm(&'static str),
-    /// Who answers is not the cluster that issued the token.
-    #[error("the server at {address} is not of the cluster that issued this token: {why}")]
+    /// The server does not belong to the cluster that issued the token.
+    #[error("the server at {address} does not belong to the cluster that issued this token: {why}")]
     WrongCluster {
-        /// Where.
+        /// The server's address.
         address: String,
-        /// How that shows.
+        /// The mismatch.
         why: String,
     },
-    /// Nobody answers there.
+    /// The connection failed.
     #[error("no Tasuki server answers at {address}: {why}")]
     NoAnswer {
-        /// Where.
+        /// The address that was tried.
         address: String,
-        /// What happened.
+        /// The cause.
         why: String,
     },
     /// A call without a client certificate, where one is needed.
     #[error("this call needs a client certificate of the cluster, and none was presented")]
     NoCertificate,
-    /// A certificate that does not say who its holder is in this cluster.
-    #[error("the certificate presented is not one of this cluster: {0}")]
+    /// The certificate identifies no member or operator of this cluster.
+    #[error("the certificate presented does not belong to this cluster: {0}")]
     ForeignCertificate(String),
-    /// A certificate of before a forced recovery.
-    #[error("{0} is of this cluster as it was before it was recovered without it")]
+    /// The certificate predates a forced recovery.
+    #[error("the cluster was recovered without {0}, whose certificate is no longer valid")]
     GivenUp(String),
-    /// A certificate that the registry says is good no more.
+    /// The registry lists the certificate as revoked.
     #[error("the certificate of {0} was revoked")]
     Revoked(String),
-    /// One that has ended since the connection was made.
-    #[error("the certificate of {0} has ended")]
+    /// The certificate expired after the connection was made.
+    #[error("the certificate of {0} has expired")]
     Ended(String),
     /// A server that the registry does not know, or not by this key.
-    #[error("{0} is no member of this cluster, as far as this server knows")]
+    #[error("{0} is not a member of this cluster, as far as this server knows")]
     NotAMember(String),
     /// A certificate of the right cluster, but not of a server.
     #[error("only servers of the cluster may make this call; {0} is not one")]
     NotAServer(String),
     /// A witness is asked to sign.
-    #[error("this member is a witness: it does not hold the authority's key and cannot sign certificates")]
+    #[error("this member is a witness: it does not hold the CA key and cannot sign certificates")]
     NoAuthority,
-    /// What is handed out wants a folder of its own.
-    #[error("{} is not an empty folder", place.display())]
+    /// The output directory for a certificate is not empty.
+    #[error("{} is not an empty directory", place.display())]
     NotEmpty {
-        /// The folder.
+        /// The directory.
         place: PathBuf,
     },
-    /// The library that makes certificates refused.
-    #[error("cannot make a key or certificate: {0}")]
+    /// Key or certificate generation failed.
+    #[error("cannot generate a key or certificate: {0}")]
     Crypto(String),
 }
 
@@ -145,20 +145,20 @@ impl IdentityError {
         }
     }
 
-    /// What to do about it, in one sentence.
+    /// The remedy, in one sentence.
     #[must_use]
     pub fn remedy(&self) -> String {
         match self {
             Self::Exists { .. } => {
-                "Use another --data folder, or move this one away if that server is never to come back.".into()
+                "Use another --data directory, or move this one away if that server is retired.".into()
             }
             Self::Missing { .. } => {
                 "Run `tasuki cluster init` on the first server, `tasuki cluster join` on every other, or \
-                 name the right --data folder."
+                 pass the right --data directory."
                     .into()
             }
             Self::Another { .. } => {
-                "Name the data folder of the server that was meant; nothing was changed.".into()
+                "Pass the data directory of the intended server; nothing was changed.".into()
             }
             Self::Exposed { place, .. } => format!(
                 "Find out who has read it, then `chmod {} {}`.",
@@ -166,14 +166,13 @@ impl IdentityError {
                 place.display()
             ),
             Self::Damaged { .. } => {
-                "Restore the identity folder from this server's own backup, or join anew with an empty \
-                 data folder."
+                "Restore the identity directory from this server's backup, or rejoin with an empty data directory."
                     .into()
             }
             Self::Files { source, .. } if source.kind() == io::ErrorKind::PermissionDenied => {
-                "Run as the user that owns the data folder (root on most machines).".into()
+                "Run as the user that owns the data directory (root on most machines).".into()
             }
-            Self::Files { .. } => "Make the folder readable and writable, with free space, and repeat.".into(),
+            Self::Files { .. } => "Make sure that the directory is readable, writable and has free space, then retry.".into(),
             Self::Name { .. } => {
                 "Use 1 to 63 letters, digits, `-` and `_`; `-` neither first nor last.".into()
             }
@@ -186,11 +185,10 @@ impl IdentityError {
                     .into()
             }
             Self::NoAnswer { .. } => {
-                "Check address and port, that the node runs there, and that no firewall is between.".into()
+                "Check the address and port, that the node is running, and that no firewall blocks it.".into()
             }
             Self::NoCertificate => {
-                "Name a folder with `ca.pem`, `NAME.pem` and `NAME.key` by --identity, or call on the server \
-                 itself over its local socket."
+                "Pass --identity with a directory that has `ca.pem`, `NAME.pem` and `NAME.key`, or use the server's local socket."
                     .into()
             }
             Self::ForeignCertificate(_) => {
@@ -199,26 +197,25 @@ impl IdentityError {
                     .into()
             }
             Self::GivenUp(_) => {
-                "On a server, erase its data folder (/var/lib/tasuki) and join anew with a token from `tasuki \
+                "On a server, erase its data directory (/var/lib/tasuki) and rejoin with a token from `tasuki \
                  cluster token`; a person needs a new certificate, from `tasuki cluster certificate`."
                     .into()
             }
             Self::Revoked(_) => {
-                "A person needs a new certificate, from `tasuki cluster certificate`; a server that was taken out \
-                 joins anew with an empty data folder."
+                "A person needs a new certificate, from `tasuki cluster certificate`; a removed server must rejoin with an empty data directory."
                     .into()
             }
-            Self::Ended(_) => "Make a new one with `tasuki cluster certificate` on a server.".into(),
+            Self::Ended(_) => "Issue a new one with `tasuki cluster certificate` on a server.".into(),
             Self::NotAMember(_) => {
-                "If it has just joined, repeat it; if it was taken out, let it join anew with an empty data folder."
+                "If it has just joined, retry; if it was removed, rejoin it with an empty data directory."
                     .into()
             }
             Self::NotAServer(_) => "Use the service that is meant for operators.".into(),
             Self::NoAuthority => "Run it on a server of the cluster.".into(),
             Self::NotEmpty { .. } => {
-                "Name a folder that does not exist yet: each certificate has its own, with `ca.pem` in it.".into()
+                "Pass a directory that does not exist yet: each certificate gets its own, with `ca.pem`.".into()
             }
-            Self::Crypto(_) => "Report it with this text: it should not happen.".into(),
+            Self::Crypto(_) => "This is a bug: report it with this message.".into(),
         }
     }
 }

@@ -1,6 +1,6 @@
-//! The identity folder: what is in it, who may read it, and how it survives a crash.
+//! The identity directory: its files, their permissions, and crash-safe updates.
 //!
-//! `identity.json` is written last: a folder without it holds nothing, whatever else is there.
+//! `identity.json` is written last: a directory without it holds no identity, whatever else is there.
 
 use std::{
     fs::{self, File, OpenOptions},
@@ -34,25 +34,25 @@ const CA_KEY: &str = "ca.key";
 const SERVER_PEM: &str = "server.pem";
 const SERVER_KEY: &str = "server.key";
 const LINK_KEY: &str = "link.key";
-/// The key with which a join was begun, after the token that it goes with.
+/// The token id and private key of a join in progress.
 const JOINING: &str = "joining.key";
-/// This server's next key, while it takes its place.
+/// This server's next key and certificates, while they are being installed.
 const RENEWED: &str = "renewed.json";
-/// The next keys of the cluster.
+/// The second key set, during a key rotation.
 const SECOND: &str = "second.json";
 const ADMIN_PEM: &str = "admin.pem";
 const ADMIN_KEY: &str = "admin.key";
 
-/// Where the identity of the server with this data folder is kept.
+/// The identity directory inside a data directory.
 #[must_use]
 pub fn identity_folder(data: &Path) -> PathBuf {
     data.join("identity")
 }
 
-/// Counts this start of the node, durably, and says which one it is.
+/// Durably increments the node's incarnation, and returns it.
 ///
 /// # Errors
-/// When there is no identity, or the counter cannot be read or written.
+/// If there is no identity, or the counter cannot be read or written.
 pub fn next_incarnation(data: &Path) -> Result<Incarnation, IdentityError> {
     let folder = Folder::open(data)?;
     let text = folder.read_text(INCARNATION)?;
@@ -63,13 +63,12 @@ pub fn next_incarnation(data: &Path) -> Result<Incarnation, IdentityError> {
     Ok(next)
 }
 
-/// An identity folder.
 pub(super) struct Folder {
     place: PathBuf,
 }
 
 impl Folder {
-    /// A folder for a new identity.
+    /// Creates the directory for a new identity.
     pub fn create(data: &Path) -> Result<Self, IdentityError> {
         let folder = Self { place: identity_folder(data) };
         let files = |source| IdentityError::Files { place: folder.place.clone(), source };
@@ -87,7 +86,7 @@ impl Folder {
         }
     }
 
-    /// A new folder for what is handed out.
+    /// Creates an empty output directory for an operator's certificate.
     pub fn empty(place: &Path) -> Result<Self, IdentityError> {
         let files = |source| IdentityError::Files { place: place.to_owned(), source };
         fs::DirBuilder::new().recursive(true).mode(0o700).create(place).map_err(files)?;
@@ -97,17 +96,17 @@ impl Folder {
         Ok(Self { place: place.to_owned() })
     }
 
-    /// One that somebody was given.
+    /// An operator's existing certificate directory.
     pub fn of(place: &Path) -> Self {
         Self { place: place.to_owned() }
     }
 
-    /// Writes the authority's certificate, for whoever has to recognise a server.
+    /// Writes the CA certificate, with which a client verifies servers.
     pub fn write_authority(&self, ca_pem: &str) -> Result<(), IdentityError> {
         self.write(CA_PEM, ca_pem.as_bytes())
     }
 
-    /// The folder of an identity that exists.
+    /// Opens the directory of an existing identity.
     pub fn open(data: &Path) -> Result<Self, IdentityError> {
         let place = identity_folder(data);
         match fs::metadata(place.join(FACTS)) {
@@ -139,8 +138,8 @@ impl Folder {
         self.write_json(SECOND, &Second::new(pki, *stage))
     }
 
-    /// Keeps other keys than before. The first set is in several files: while they are replaced, the second has all of
-    /// it, and says that it stands alone.
+    /// Stores changed key sets. The first set spans several files, so for crash safety it is first written
+    /// whole to `second.json`, marked [`Stage::Alone`].
     pub fn store_keys(&self, held: &Held<Arc<Pki>>) -> Result<(), IdentityError> {
         let kept = self.read_text(CA_PEM).ok().filter(|pem| *pem == held.first.ca_pem);
         if kept.is_none() {
@@ -151,14 +150,14 @@ impl Folder {
         self.write_second(held.second.as_ref())
     }
 
-    /// Keeps another key of this server, with certificates for it. They go into several files: until all are written, one
-    /// has them together.
+    /// Stores this server's new key and certificates. They span several files, so for crash safety they are
+    /// first written whole to `renewed.json`.
     pub fn store_renewed(&self, renewed: &Renewed) -> Result<(), IdentityError> {
         self.write_json(RENEWED, renewed)?;
         self.finish_renewal()
     }
 
-    /// Goes on where [`Folder::store_renewed`] was interrupted, if it was.
+    /// Completes a pending [`Folder::store_renewed`], if there is one.
     fn finish_renewal(&self) -> Result<(), IdentityError> {
         let Some(renewed) = self.read_json::<Renewed>(RENEWED)? else { return Ok(()) };
         let wrong = |why| self.damaged(RENEWED, why);
@@ -178,7 +177,7 @@ impl Folder {
         self.write(name, &json)
     }
 
-    /// One of the files that are not always there; others may not read them.
+    /// Reads an optional file, which must be accessible only to its owner.
     fn read_json<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>, IdentityError> {
         let text = match fs::read(self.place.join(name)) {
             Ok(text) => text,
@@ -189,7 +188,7 @@ impl Folder {
         serde_json::from_slice(&text).map(Some).map_err(|e| self.damaged(name, e.to_string()))
     }
 
-    /// The founder's own administrator certificate goes on with the same key.
+    /// Reissues the founder's administrator certificate for the same key.
     fn renew_admin(&self, pki: &Pki) -> Result<(), IdentityError> {
         let Some(key) = self.read_text(ADMIN_KEY).ok().and_then(|pem| KeyPair::from_pem(&pem).ok()) else {
             return Ok(());
@@ -216,12 +215,12 @@ impl Folder {
         }
     }
 
-    /// Keeps the key with which a join begins, for as long as it is not done.
+    /// Stores the key of a join until it completes.
     pub fn begin_with(&self, token: &str, key: &KeyPair) -> Result<(), IdentityError> {
         self.write(JOINING, format!("{token}\n{}", key.serialize_pem()).as_bytes())
     }
 
-    /// The key with which a join with this token was begun, if one was.
+    /// The key of an earlier join attempt with this token, if any.
     pub fn begun_with(&self, token: &str) -> Option<KeyPair> {
         let text = self.read_text(JOINING).ok()?;
         let (of, key) = text.split_once('\n')?;
@@ -242,7 +241,7 @@ impl Folder {
         let server_key = self.read_text(SERVER_KEY)?;
         let mut second = self.second(&server_key)?;
         if let Some((alone, Stage::Alone)) = second.take_if(|(_, stage)| *stage == Stage::Alone) {
-            // Left where the first set was about to be replaced by it.
+            // A crash interrupted the replacement of the first set.
             self.store_keys(&Held { first: alone, second: None })?;
         }
         let link_key = <[u8; 32]>::try_from(self.read(LINK_KEY)?)
@@ -264,14 +263,14 @@ impl Folder {
         Ok(Identity { facts, keys: Keys::new(Held { first: Arc::new(pki), second })? })
     }
 
-    /// Files that were mixed from two folders show here, not as a puzzling TLS error later.
+    /// Detects files mixed from two identities, which would otherwise cause a puzzling TLS error later.
     pub fn check_parts(&self, facts: &Facts, pki: &Pki) -> Result<(), IdentityError> {
         let chain = self.certificates(SERVER_PEM, &pki.server_pem)?;
         let (holder, lineage) = names_of(&chain[0]).map_err(|e| self.damaged(SERVER_PEM, e))?;
         if lineage != facts.lineage {
             return Err(self.damaged(
                 SERVER_PEM,
-                format!("it belongs to lineage {lineage}, {FACTS} says {}", facts.lineage),
+                format!("its cluster ID is {lineage}, but {FACTS} says {}", facts.lineage),
             ));
         }
         if holder != Caller::Server(facts.server.clone()) {
@@ -293,7 +292,7 @@ impl Folder {
             let parsed = webpki::EndEntityCert::try_from(certificate)
                 .map_err(|e| self.damaged(name, e.to_string()))?;
             if !parsed.subject_public_key_info().ends_with(key.public_key_raw()) {
-                return Err(self.damaged(name, "it is not the key of the certificate beside it".into()));
+                return Err(self.damaged(name, "the key does not match its certificate".into()));
             }
         }
         Ok(())
@@ -331,12 +330,12 @@ impl Folder {
         String::from_utf8(self.read(name)?).map_err(|_| self.damaged(name, "it is not text".into()))
     }
 
-    /// Old content or new content, never half of it, whatever happens in between.
+    /// Replaces a file atomically and durably.
     pub fn write(&self, name: &str, content: &[u8]) -> Result<(), IdentityError> {
         let place = self.place.join(name);
         let draft = self.place.join(format!(".{name}.new"));
         let write = || {
-            // One left by a crash may have been made with other permissions.
+            // A temporary file left by a crash may have other permissions.
             match fs::remove_file(&draft) {
                 Err(e) if e.kind() != io::ErrorKind::NotFound => return Err(e),
                 _ => {}
@@ -355,7 +354,7 @@ impl Folder {
     }
 }
 
-/// A server name that a joining server may ask for.
+/// Checks that a server name is valid in a certificate.
 pub(super) fn check_server_name(server: &ServerName) -> Result<(), IdentityError> {
     pki::check_label("server", server.as_str())
 }

@@ -1,4 +1,4 @@
-//! A certificate for a person or a program outside, in a folder that is all they need.
+//! Issues an operator's certificate into a self-contained directory.
 
 use std::{path::Path, time::Duration};
 
@@ -7,13 +7,12 @@ use tasuki_core::{ids::Fingerprint, time::WallTime};
 use super::{Identity, IdentityError, Role, folder::Folder};
 
 impl Identity {
-    /// Makes `folder` with the authority's certificate (`ca.pem`), a new certificate (`NAME.pem`) and
-    /// its key (`NAME.key`), and says when the certificate ends and by which key it is known. What is there
-    /// already is never replaced: a key that somebody uses must not go by accident.
+    /// Creates `folder` with the CA certificate (`ca.pem`), a new certificate (`NAME.pem`) and its key
+    /// (`NAME.key`). Returns the expiry and the key's fingerprint. Existing files are never overwritten, so
+    /// that a key in use cannot be lost.
     ///
     /// # Errors
-    /// When the name does not fit, when this is a witness, when the folder is not empty or cannot be
-    /// written.
+    /// If the name is invalid, this member is a witness, or the directory is not empty or cannot be written.
     pub fn hand_out(
         &self,
         folder: &Path,
@@ -21,12 +20,12 @@ impl Identity {
         role: Role,
         valid: Duration,
     ) -> Result<(WallTime, Option<Fingerprint>), IdentityError> {
-        // Files of other things in such folders.
+        // These names would collide with other files in the directory.
         if matches!(name, "ca" | "server") {
-            let why = "it is the name of another file beside it";
+            let why = "it is reserved for another file in the directory";
             return Err(IdentityError::Name { what: "operator", name: name.to_owned(), why });
         }
-        // Issued before anything is written.
+        // Issue first, so that a failure writes nothing.
         let (issued, end) = self.issue_operator(name, role, valid)?;
         let folder = Folder::empty(folder)?;
         folder.write_authority(&self.ca_pem())?;
@@ -35,11 +34,11 @@ impl Identity {
     }
 }
 
-/// Puts another certificate for the same key in the place of the one in this file. Whom to trust is written first: that
-/// is never less than before.
+/// Replaces a certificate file with a new certificate for the same key. The CA bundle is written first, since
+/// it never trusts less than before.
 ///
 /// # Errors
-/// When it cannot be written.
+/// If a file cannot be written.
 pub fn replace(certificate: &Path, with: &str, authorities: &str) -> Result<(), IdentityError> {
     let folder = Folder::of(certificate.parent().unwrap_or(Path::new(".")));
     folder.write_authority(authorities)?;

@@ -1,5 +1,5 @@
-//! The keys that this server has: one set, and while the cluster gets new ones, two. Whatever listens or connects asks
-//! for them here each time, so that they change without a new start.
+//! This server's key sets: one normally, two during a key rotation. Listeners and clients fetch them for each
+//! use, so that keys change without a restart.
 
 use std::{fmt, sync::Arc};
 
@@ -28,13 +28,13 @@ use super::{
     tls::choose_provider,
 };
 
-/// The present keys with what is made of them once.
+/// The current key sets, with the verifiers derived from them.
 pub struct Ring {
     pub(super) held: Held<Arc<Pki>>,
-    /// Checks what the trusted authorities have signed.
+    /// Verifies client certificates against the trusted CAs.
     pub(super) signed: Arc<dyn ClientCertVerifier>,
     authorities: RootCertStore,
-    /// What this server shows.
+    /// The certificate and key that this server presents.
     shown: Arc<CertifiedKey>,
     links: Links,
 }
@@ -64,7 +64,7 @@ impl Ring {
         })
     }
 
-    /// Whether a trusted authority has signed this. The dates in a member's certificate do not count.
+    /// Verifies a certificate against the trusted CAs. A member's validity dates are ignored.
     pub fn check(
         &self,
         certificate: &CertificateDer<'_>,
@@ -75,17 +75,17 @@ impl Ring {
         self.signed.verify_client_cert(certificate, chain, if is_member { in_any_year() } else { now })
     }
 
-    /// The certificates of all authorities that are trusted.
+    /// The PEM certificates of all trusted CAs.
     pub fn authorities(&self) -> String {
         self.held.trusted().into_iter().map(|pki| pki.ca_pem.as_str()).collect()
     }
 }
 
-/// The keys as they are now, for all that have a copy of the identity.
+/// The current keys, shared by all clones of the identity.
 #[derive(Clone)]
 pub(super) struct Keys {
     ring: Arc<watch::Sender<Arc<Ring>>>,
-    /// What the registry says of those of others.
+    /// The registry's view of other parties' keys.
     pub registered: Registered,
 }
 
@@ -95,7 +95,6 @@ impl Keys {
         Ok(Self { ring, registered: Registered::default() })
     }
 
-    /// Those of one set.
     pub fn one(pki: Pki) -> Result<Self, IdentityError> {
         Self::new(Held { first: Arc::new(pki), second: None })
     }
@@ -108,12 +107,12 @@ impl Keys {
         self.ring.subscribe()
     }
 
-    /// For calls to other members.
+    /// The server verifier for calls to other members.
     pub fn answering(&self) -> Result<Answering, IdentityError> {
         Answering::of(self.now().authorities.clone(), self.registered.clone())
     }
 
-    /// Keeps others, and uses them from here on.
+    /// Stores new key sets and switches to them.
     pub fn change(&self, folder: &Folder, held: Held<Arc<Pki>>) -> Result<(), IdentityError> {
         let ring = Ring::new(held)?;
         folder.store_keys(&ring.held)?;
@@ -121,7 +120,7 @@ impl Keys {
         Ok(())
     }
 
-    /// The same sets with another key of this server, and certificates for it.
+    /// Stores a new server key and its certificates, and switches to them.
     pub fn renew(
         &self,
         folder: &Folder,
@@ -134,7 +133,7 @@ impl Keys {
         Ok(())
     }
 
-    /// Each set by its authority.
+    /// The CA fingerprint of each key set.
     pub fn known(&self) -> Held<Fingerprint> {
         let held = &self.now().held;
         let name = |pki: &Arc<Pki>| Fingerprint::new(pki.fingerprint.as_str());
@@ -145,7 +144,7 @@ impl Keys {
     }
 }
 
-/// Tells whoever has made something of the keys when it has to be made again.
+/// Signals key changes, so that TLS configurations and connections can be rebuilt.
 pub struct KeyChanges {
     ring: watch::Receiver<Arc<Ring>>,
     trusted: String,
@@ -156,18 +155,18 @@ impl KeyChanges {
         Self { ring: keys.changes(), trusted: keys.now().authorities() }
     }
 
-    /// Whether they have changed since this was asked last.
+    /// Whether the keys have changed since the last call.
     pub fn have_changed(&mut self) -> bool {
         let changed = self.ring.has_changed().unwrap_or(false);
         self.ring.mark_unchanged();
         changed
     }
 
-    /// When other authorities are trusted than before, or others first.
+    /// Waits until the list of trusted CAs, or its order, changes.
     pub async fn of_authorities(&mut self) {
         loop {
             if self.ring.changed().await.is_err() {
-                std::future::pending().await // nobody is left who could change them
+                std::future::pending().await // the keys can no longer change
             }
             let trusted = self.ring.borrow_and_update().authorities();
             if trusted != self.trusted {
@@ -190,16 +189,16 @@ impl ResolvesServerCert for Keys {
     }
 }
 
-/// What authenticates heartbeats.
+/// The HMAC keys for heartbeats.
 #[derive(Clone)]
 struct Links {
-    /// What is sent to others is sealed with it.
+    /// Signs outgoing heartbeats.
     used: hmac::Key,
-    /// What others may have sealed with besides.
+    /// Also accepted, during a key rotation.
     other: Option<hmac::Key>,
 }
 
-/// What authenticates heartbeats, as it is now.
+/// A handle to the current HMAC keys for heartbeats.
 #[derive(Clone)]
 pub struct LinkKeys(Source);
 
@@ -228,13 +227,13 @@ impl LinkKeys {
         }
     }
 
-    /// Seals what is sent.
+    /// Computes the HMAC of an outgoing message.
     #[must_use]
     pub fn sign(&self, content: &[u8]) -> hmac::Tag {
         self.with(|links| hmac::sign(&links.used, content))
     }
 
-    /// Whether somebody has sealed this who has one of the keys.
+    /// Whether the HMAC is valid under either key.
     #[must_use]
     pub fn have_signed(&self, content: &[u8], tag: &[u8]) -> bool {
         self.with(|links| {

@@ -1,30 +1,30 @@
-//! Who this server is, and how it proves it.
+//! This server's identity and the cluster's PKI, for mutual TLS (mTLS).
 //!
-//! Everything is kept in `<data>/identity/`:
+//! Everything is stored in `<data>/identity/`:
 //!
-//! | file | content | who else holds it |
+//! | file | content | also held by |
 //! |---|---|---|
-//! | `identity.json` | server, Raft id, lineage, cluster | – |
-//! | `incarnation` | how often the node was started | – |
-//! | `ca.pem`, `ca.key` | the cluster's authority | every server, so that a join can be served anywhere; a witness has no key there |
-//! | `server.pem`, `server.key` | this server's certificate (with the authority's behind it) and key | nobody has the key |
-//! | `link.key` | 32 bytes that authenticate heartbeats | every server |
-//! | `second.json` | while the cluster gets new keys: the next authority with all that belongs to it | every server |
-//! | `renewed.json` | for a moment: this server's next key with its certificates, until they are in their places | nobody |
-//! | `joining.key` | the key of a join that is not done yet | nobody |
-//! | `admin.pem`, `admin.key` | an operator's certificate, on the founding server only | whoever copies it |
+//! | `identity.json` | server, Raft id, cluster ID (lineage), cluster name | – |
+//! | `incarnation` | the number of node starts | – |
+//! | `ca.pem`, `ca.key` | the cluster's certificate authority (CA) | every server, so that any can serve a join; a witness lacks the key |
+//! | `server.pem`, `server.key` | this server's certificate chain and key | – |
+//! | `link.key` | the 32-byte HMAC key for heartbeats | every server |
+//! | `second.json` | during a key rotation: the next CA and its key set | every server |
+//! | `renewed.json` | briefly: this server's next key and certificates, until they are installed | – |
+//! | `joining.key` | the key of a join in progress | – |
+//! | `admin.pem`, `admin.key` | an administrator's certificate, on the founding server only | operators who copy it |
 //!
-//! A certificate says three things, all as DNS names, which every TLS library checks and shows:
-//! what its holder is (`kiki.server.tasuki`, `aoi.admin.operator.tasuki`), and of which registry
-//! (`<lineage>.lineage.tasuki`). The lineage stands in the organisation field too, for people.
+//! A certificate encodes its holder and role (`kiki.server.tasuki`, `aoi.admin.operator.tasuki`) and its
+//! cluster ID (`<lineage>.lineage.tasuki`) as DNS names, which every TLS library can check and display. The
+//! organisation field repeats the cluster ID for people.
 //!
-//! Further people get theirs from `tasuki cluster certificate`, in folders of their own: they end.
+//! Other operators get expiring certificates from `tasuki cluster certificate`, each in its own directory.
 //!
-//! Certificates of servers end after a year, and each server gets the next one long before by itself, with a new key. The
-//! end is for browsers and clients of other makers. Between members no date counts: a cluster that stops on a day that
-//! nobody remembers is no high availability, and taking a server out is a change of the registry, not of a calendar.
-//! Which certificates are good still, the registry says, by the digests of their keys. The authority's certificate has no
-//! end: who trusts it was given it by hand.
+//! Server certificates expire after a year, and each server renews its own, with a new key, well before that.
+//! The expiry is for browsers and third-party clients. Members ignore each other's dates, so that a forgotten
+//! expiry cannot stop the cluster. Instead, the registry records which keys are valid, by fingerprint, and
+//! removing a server revokes its key. The CA certificate does not expire, because clients install it
+//! manually.
 
 mod answering;
 mod authority;
@@ -79,10 +79,10 @@ use self::{folder::Folder, keys::Keys, pki::Pki};
 /// The Raft id of the server that founds a cluster.
 pub const FOUNDER: RaftId = RaftId(1);
 
-/// Whether somebody can be called so, in certificates and in the history.
+/// Validates an operator's name, for use in certificates and the history.
 ///
 /// # Errors
-/// Why not.
+/// If it is not a valid DNS label.
 pub fn check_name(name: &str) -> Result<(), IdentityError> {
     pki::check_label("operator", name)
 }
@@ -90,7 +90,7 @@ pub fn check_name(name: &str) -> Result<(), IdentityError> {
 /// What identifies a server, apart from its keys.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Facts {
-    /// Of this folder.
+    /// The format version of the identity directory.
     #[serde(default)]
     format: Format,
     server: ServerName,
@@ -99,11 +99,11 @@ struct Facts {
     cluster: String,
 }
 
-/// This server's identity with its keys. Never printed whole.
+/// This server's identity and keys. `Debug` omits the keys.
 #[derive(Clone)]
 pub struct Identity {
     facts: Facts,
-    /// Shared by all copies: when they change, every part of the node has the new ones.
+    /// Shared by all clones, so that a change reaches every part of the node.
     keys: Keys,
 }
 
@@ -113,12 +113,11 @@ impl fmt::Debug for Identity {
     }
 }
 
-/// Founds a cluster: makes its lineage, authority and link key, and this server's and an
-/// administrator's certificate, in `<data>/identity`.
+/// Founds a cluster: generates its cluster ID, CA and link key, and certificates for this server and an
+/// administrator, in `<data>/identity`.
 ///
 /// # Errors
-/// When `data` already holds an identity, when a name does not fit into a certificate, or when
-/// nothing can be written there.
+/// If `data` already holds an identity or cannot be written, or a name is invalid in a certificate.
 pub fn create_cluster(
     data: &Path,
     cluster: &str,
@@ -143,21 +142,21 @@ pub fn create_cluster(
     Ok(identity)
 }
 
-/// What stands before the number of recoveries in a lineage.
+/// Separates the recovery count at the end of a cluster ID.
 const RECOVERED: char = '-';
 
-/// How often a registry was recovered by force: a lineage says so itself.
+/// The number of forced recoveries, as encoded in a cluster ID.
 fn recoveries(lineage: &Lineage) -> u32 {
     lineage.as_str().rsplit_once(RECOVERED).and_then(|(_, number)| number.parse().ok()).unwrap_or(0)
 }
 
 impl Identity {
-    /// What this server is after a forced recovery, in the data folder `to`: the same server and authority with
-    /// another lineage, another key for heartbeats and another Raft id, so that nothing of the old registry is taken
-    /// for one of the new (R23, R24).
+    /// Creates this server's identity after a forced recovery, in the data directory `to`. It keeps the
+    /// server name and CA, but has a new cluster ID, link key and Raft id, so that nothing from the old
+    /// registry is accepted by the new one (R23, R24).
     ///
     /// # Errors
-    /// When this is a witness, which cannot sign, or nothing can be written there.
+    /// If this member is a witness, which cannot sign, or `to` cannot be written.
     pub fn begin_anew(
         &self,
         to: &Path,
@@ -176,7 +175,7 @@ impl Identity {
         Ok(identity)
     }
 
-    /// How a call of another server is judged here.
+    /// Verifies `other` as a caller.
     #[cfg(test)]
     pub(crate) fn judges(&self, other: &Self) -> Result<Caller, IdentityError> {
         let chain = pki::certificates(&other.used().server_pem).map_err(IdentityError::Crypto)?;
@@ -186,27 +185,27 @@ impl Identity {
         caller_from_certificates(&chain, self.lineage())
     }
 
-    /// The lineage of the registry that a forced recovery would begin.
+    /// Generates the cluster ID for a forced recovery.
     ///
     /// # Errors
-    /// When the system has no random numbers.
+    /// If the system's random number generator fails.
     pub fn next_lineage(&self) -> Result<Lineage, IdentityError> {
         let number = recoveries(&self.facts.lineage) + 1;
         Ok(Lineage::new(format!("{}{RECOVERED}{number}", pki::hex(&pki::random::<16>()?))))
     }
 
-    /// Reads the identity of the server whose data folder this is, and checks that it is whole.
+    /// Loads and validates the identity in a data directory.
     ///
     /// # Errors
-    /// When there is none, when others may read its keys, or when its parts do not belong together.
+    /// If there is none, its keys have insecure permissions, or its files do not match.
     pub fn load(data: &Path) -> Result<Self, IdentityError> {
         Folder::open(data)?.load()
     }
 
-    /// Refuses to be another server, or of another cluster, than the one that was meant.
+    /// Checks that this identity has the expected server and cluster names.
     ///
     /// # Errors
-    /// Names the data folder, whose it is, and whose it was meant to be.
+    /// If it does not.
     pub fn expect(
         &self,
         data: &Path,
@@ -229,19 +228,19 @@ impl Identity {
         })
     }
 
-    /// This server.
+    /// This server's name.
     #[must_use]
     pub fn server(&self) -> &ServerName {
         &self.facts.server
     }
 
-    /// The id under which its store votes (R23).
+    /// The Raft id under which its store votes (R23).
     #[must_use]
     pub fn raft_id(&self) -> RaftId {
         self.facts.raft_id
     }
 
-    /// The registry that it belongs to (R24).
+    /// The cluster ID (R24).
     #[must_use]
     pub fn lineage(&self) -> &Lineage {
         &self.facts.lineage
@@ -253,29 +252,29 @@ impl Identity {
         &self.facts.cluster
     }
 
-    /// From here on the keys of other members are judged by this registry.
+    /// From now on, checks other members' keys against this registry.
     pub fn follow(&self, registry: watch::Receiver<Arc<State>>) {
         self.keys.registered.follow(registry);
     }
 
-    /// The keys that it uses.
+    /// The active key set.
     fn used(&self) -> Arc<Pki> {
         self.keys.now().held.used().clone()
     }
 
-    /// What authenticates heartbeats.
+    /// The HMAC keys for heartbeats.
     #[must_use]
     pub fn link_keys(&self) -> LinkKeys {
         LinkKeys::of(&self.keys)
     }
 
-    /// The key by which the others know this server's calls.
+    /// The fingerprint of this server's key.
     #[must_use]
     pub fn key(&self) -> Option<Fingerprint> {
         pki::key_in(pki::certificates(&self.used().server_pem).ok()?.first()?)
     }
 
-    /// The authority's certificate, PEM; while the cluster gets new keys, those of both.
+    /// The CA certificate in PEM; both CAs during a key rotation.
     #[must_use]
     pub fn ca_pem(&self) -> String {
         self.keys.now().authorities()
@@ -287,20 +286,19 @@ impl Identity {
         self.used().fingerprint.clone()
     }
 
-    /// A new join token for this cluster. The registry gets its id and digest; the operator its
-    /// text, once.
+    /// Generates a join token. The registry stores its id and digest; the operator sees its text once.
     ///
     /// # Errors
-    /// When the system has no random numbers.
+    /// If the system's random number generator fails.
     pub fn new_token(&self) -> Result<Token, IdentityError> {
         Token::create(&self.used().fingerprint)
     }
 
-    /// A certificate for a person or a program outside: what they may do is written in it. It ends ten years
-    /// from now at the latest. With it comes when it ends.
+    /// Issues a certificate with a role, for an operator or an external program, and returns its expiry. It
+    /// is valid for ten years at most.
     ///
     /// # Errors
-    /// When the name does not fit into a certificate, or this is a witness, which cannot sign.
+    /// If the name is invalid in a certificate, or this member is a witness, which cannot sign.
     pub fn issue_operator(
         &self,
         name: &str,
@@ -313,12 +311,12 @@ impl Identity {
         Ok((issued, end))
     }
 
-    /// Everything that a joining server needs: a certificate for the public key it made, and what
-    /// all servers share. `last` is the highest incarnation the registry knows of a server of
-    /// that name, so that its heartbeats are not taken for old ones.
+    /// Builds the response to a join: a certificate for the server's public key, and the shared keys. `last`
+    /// is the highest incarnation that the registry knows for that server name, so that new heartbeats are
+    /// not mistaken for old ones.
     ///
     /// # Errors
-    /// When the name or the key does not fit into a certificate.
+    /// If the name or the key is invalid in a certificate.
     pub fn issue_server(
         &self,
         server: &ServerName,

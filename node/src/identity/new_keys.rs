@@ -1,4 +1,5 @@
-//! New keys for the cluster: made on one server, given to the others, and taken into use in stages.
+//! Cluster key rotation: one server generates a new CA and link key, the members collect them, and all
+//! activate them in stages.
 
 use std::{net::IpAddr, path::Path, sync::Arc};
 
@@ -19,35 +20,35 @@ use super::{
     pki::{self, Pki, RawKey},
 };
 
-/// A set of keys as one member gives it to another: with a certificate for the key that the other has.
+/// A key set as sent to a member, with a certificate for that member's own key.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Offer {
-    /// The authority's certificate, PEM.
+    /// The CA certificate, PEM.
     pub ca_pem: String,
-    /// The authority's key, PEM; empty for a witness.
+    /// The CA key, PEM; empty for a witness.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub ca_key: String,
-    /// What authenticates heartbeats, 32 bytes.
+    /// The HMAC key for heartbeats, 32 bytes.
     pub link_key: Vec<u8>,
-    /// The member's certificate, PEM, with the authority's behind it.
+    /// The member's certificate followed by the CA's, PEM.
     pub server_pem: String,
 }
 
-/// The keys that come next, for who joins meanwhile.
+/// The next key set, for a server that joins during a rotation.
 #[derive(Clone)]
 pub struct NextKeys {
-    /// The keys.
+    /// The key set.
     pub keys: Offer,
-    /// How far the answering server has come with them.
+    /// The rotation stage on the answering server.
     pub stage: Stage,
 }
 
 impl Offer {
-    /// What a member gets by its role: a witness lets nobody in, and a register sends no heartbeats, so that its key for
-    /// them is good for nothing.
+    /// Restricts the keys to a member's role. A witness gets no CA key. A register witness sends no
+    /// heartbeats, so it also gets a random, useless link key.
     ///
     /// # Errors
-    /// When the kernel has no random numbers.
+    /// If the system's random number generator fails.
     pub fn for_role(self, role: config::Role) -> Result<Self, IdentityError> {
         Ok(match role {
             config::Role::Server => self,
@@ -67,13 +68,13 @@ impl Offer {
             ca_key: self.ca_key,
             server_pem: self.server_pem,
             server_key: server_key.to_owned(),
-            link_key: link_key.map_err(|_| "the link key has not 32 bytes".to_owned())?,
+            link_key: link_key.map_err(|_| "the link key is not 32 bytes long".to_owned())?,
         })
     }
 }
 
 impl Pki {
-    /// The same keys for another member.
+    /// This key set, with a certificate for another member.
     pub(super) fn offer(
         &self,
         cluster: &str,
@@ -92,7 +93,7 @@ impl Pki {
     }
 }
 
-/// The second set as it is kept in the data folder.
+/// The content of `second.json`.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Second {
     #[serde(default)]
@@ -110,11 +111,11 @@ impl Second {
     }
 }
 
-/// New keys that nobody has yet.
+/// A newly generated key set that is not stored yet.
 pub struct Made(Pki);
 
 impl Made {
-    /// The digest of their authority's certificate.
+    /// The fingerprint of its CA certificate.
     #[must_use]
     pub fn authority(&self) -> Fingerprint {
         Fingerprint::new(self.0.fingerprint.as_str())
@@ -122,10 +123,10 @@ impl Made {
 }
 
 impl Identity {
-    /// Makes new keys for the cluster. They are kept when the registry knows of them.
+    /// Generates a new key set. The caller stores it once the registry has recorded it.
     ///
     /// # Errors
-    /// On a witness, which signs nothing, or when the system has no random numbers.
+    /// On a witness, which cannot sign, or if key generation fails.
     pub fn make_keys(&self, addresses: &[IpAddr]) -> Result<Made, IdentityError> {
         let used = self.used();
         if used.ca_key.is_empty() {
@@ -136,19 +137,19 @@ impl Identity {
         Ok(Made(made))
     }
 
-    /// Keeps them, and trusts them from here on.
+    /// Stores a generated key set, and trusts it from now on.
     ///
     /// # Errors
-    /// When they cannot be written.
+    /// If it cannot be written.
     pub fn keep_keys(&self, data: &Path, made: Made) -> Result<(), IdentityError> {
         let held = self.keys.now().held.take(Arc::new(made.0));
         self.keys.change(&Folder::open(data)?, held)
     }
 
-    /// Takes new keys from another member, and trusts them from here on.
+    /// Stores a key set from another member, and trusts it from now on.
     ///
     /// # Errors
-    /// When they do not belong together, or cannot be written.
+    /// If its parts do not match, or it cannot be written.
     pub fn take_keys(&self, data: &Path, offer: Offer) -> Result<(), IdentityError> {
         let folder = Folder::open(data)?;
         let new = offer.into_pki(&self.used().server_key).map_err(IdentityError::Crypto)?;
@@ -156,21 +157,21 @@ impl Identity {
         self.keys.change(&folder, self.keys.now().held.take(Arc::new(new)))
     }
 
-    /// Goes a stage further with them.
+    /// Advances the rotation to `stage`.
     ///
     /// # Errors
-    /// When that cannot be written.
+    /// If the change cannot be written.
     pub fn go_on_with_keys(&self, data: &Path, stage: Stage) -> Result<(), IdentityError> {
         self.keys.change(&Folder::open(data)?, self.keys.now().held.go(stage))
     }
 
-    /// Each set by its authority.
+    /// The CA fingerprint of each key set.
     #[must_use]
     pub fn known_keys(&self) -> Held<Fingerprint> {
         self.keys.known()
     }
 
-    /// Wakes whoever has to show other certificates, or trust others, from now on.
+    /// Subscribes to changes of this server's certificates and trusted CAs.
     #[must_use]
     pub fn key_changes(&self) -> KeyChanges {
         KeyChanges::of(&self.keys)
@@ -185,10 +186,10 @@ impl Identity {
         Credentials { certificate: used.server_pem.clone(), key: used.server_key.clone() }.public_key()
     }
 
-    /// The keys with this authority, for a member that lacks them. `None`: this server does not have them either.
+    /// The key set of this CA, for a member that lacks it; `None` if this server lacks it too.
     ///
     /// # Errors
-    /// When the name or the key does not fit into a certificate.
+    /// If the name or the key is invalid in a certificate.
     pub fn offer_keys(
         &self,
         authority: &Fingerprint,
@@ -205,10 +206,10 @@ impl Identity {
         pki.offer(self.cluster(), self.lineage(), server, addresses, public_key, ends).map(Some)
     }
 
-    /// A certificate like the one that somebody has, for the same key, until `end`; behind it the authorities to trust.
+    /// Reissues an operator's certificate for the same key, valid until `end`. Also returns the trusted CAs.
     ///
     /// # Errors
-    /// When the name or the key does not fit into a certificate.
+    /// If the name or the key is invalid in a certificate.
     pub fn renew_operator(
         &self,
         name: &str,

@@ -1,5 +1,5 @@
-//! The next certificate of a member, with a new key: made here, signed by a server that has the authority, and taken into
-//! use without a new start.
+//! Renews a member's certificate. The member generates a key, a server that holds the CA key signs it, and
+//! the result is used without a restart.
 
 use std::{net::IpAddr, path::Path, sync::Arc};
 
@@ -13,45 +13,44 @@ use super::{
     pki::{self, Pki, key_in},
 };
 
-/// A key that a member would like to go on with.
+/// A member's candidate for its next key.
 pub struct NextKey(KeyPair);
 
 impl NextKey {
-    /// A new one.
+    /// Generates a key.
     ///
     /// # Errors
-    /// When the system has no random numbers.
+    /// If the system's random number generator fails.
     pub fn new() -> Result<Self, IdentityError> {
         Ok(Self(KeyPair::generate().map_err(pki::crypto)?))
     }
 
-    /// Its public half.
+    /// The raw public key.
     #[must_use]
     pub fn public_key(&self) -> Vec<u8> {
         self.0.public_key_raw().to_vec()
     }
 }
 
-/// A member's key with a certificate of each authority that it trusts, as they are kept while they take the place of
-/// those before.
+/// The content of `renewed.json`: a member's key, with a certificate from each trusted CA.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Renewed {
     #[serde(default)]
     format: Format,
     pub server_key: String,
-    /// PEM, with the authority's behind each.
+    /// PEM, each followed by its CA's certificate.
     certificates: Vec<String>,
 }
 
 impl Renewed {
-    /// The certificate of this authority.
+    /// The certificate that this CA issued.
     pub fn by(&self, ca_pem: &str) -> Result<&str, String> {
         let authority = pki::certificates(ca_pem)?.remove(0);
         let is_by = |pem: &&String| {
             pki::certificates(pem).is_ok_and(|chain| chain.get(1).is_some_and(|by| *by == authority))
         };
         let found = self.certificates.iter().find(is_by).map(String::as_str);
-        found.ok_or_else(|| "it has no certificate of an authority that is trusted here".to_owned())
+        found.ok_or_else(|| "it has no certificate from a trusted certificate authority".to_owned())
     }
 
     fn instead_of(&self, held: &Held<Arc<Pki>>) -> Result<Held<Arc<Pki>>, String> {
@@ -67,29 +66,29 @@ impl Renewed {
     }
 }
 
-/// When a member's certificate ends.
+/// The expiry of a PEM certificate.
 ///
 /// # Errors
-/// When it cannot be read.
+/// If it cannot be parsed.
 pub fn end_of(pem: &str) -> Result<WallTime, IdentityError> {
     let chain = pki::certificates(pem).map_err(IdentityError::Crypto)?;
     let end = chain.first().and_then(dates::end_of);
-    end.ok_or_else(|| IdentityError::Crypto("the certificate does not say when it ends".to_owned()))
+    end.ok_or_else(|| IdentityError::Crypto("the certificate has no readable expiry date".to_owned()))
 }
 
 impl Identity {
-    /// When the certificate ends that this server shows.
+    /// The expiry of the certificate that this server presents.
     ///
     /// # Errors
-    /// When it cannot be read.
+    /// If it cannot be parsed.
     pub fn ends(&self) -> Result<WallTime, IdentityError> {
         end_of(&self.used().server_pem)
     }
 
-    /// A certificate of each authority that is trusted here, for a member's key.
+    /// Issues a certificate for a member's key from each trusted CA.
     ///
     /// # Errors
-    /// When the name or the key does not fit into a certificate, or this is a witness.
+    /// If the name or the key is invalid in a certificate, or this member is a witness.
     pub fn certify(
         &self,
         server: &ServerName,
@@ -103,10 +102,10 @@ impl Identity {
         held.trusted().into_iter().map(issue).collect()
     }
 
-    /// Goes on with these certificates, which are for the next key, or for the one that this server has.
+    /// Installs certificates that were issued for `next` or for this server's current key.
     ///
     /// # Errors
-    /// When they are not this server's, or cannot be written: it goes on with those that it has.
+    /// If they are not this server's, or cannot be written. The current ones then stay in use.
     pub fn take_certificates(
         &self,
         data: &Path,

@@ -1,5 +1,5 @@
-//! Passwords as they are kept: PBKDF2 with HMAC-SHA-256 and a salt of each one's own, written as
-//! `$pbkdf2-sha256$i=ROUNDS$SALT$DIGEST`, so that more rounds can be used one day.
+//! Password hashing: PBKDF2 with HMAC-SHA-256 and a random salt, stored as
+//! `$pbkdf2-sha256$i=ROUNDS$SALT$DIGEST` so that the iteration count can be raised later.
 
 use std::{num::NonZeroU32, sync::LazyLock};
 
@@ -8,24 +8,24 @@ use ring::pbkdf2::{self, PBKDF2_HMAC_SHA256};
 
 use super::{IdentityError, pki::random};
 
-/// Some tenths of a second for whoever checks one, and for whoever tries each one of a list.
+/// Costs a few tenths of a second for each check, and for each guess of an attacker.
 const ROUNDS: u32 = 600_000;
-/// What somebody else has written is checked too, within reason.
+/// The highest iteration count accepted in a stored hash.
 const MOST_ROUNDS: u32 = 10_000_000;
 const KIND: &str = "pbkdf2-sha256";
 const LONG: usize = 32;
 
-/// What nobody's password fits: whoever names nobody waits as long as others.
+/// A dummy hash, so that an unknown user takes as long to reject as a wrong password.
 static NOBODY: LazyLock<String> = LazyLock::new(|| written(ROUNDS, &[0; 16], &[0; LONG]));
 
 fn written(rounds: u32, salt: &[u8], digest: &[u8]) -> String {
     format!("${KIND}$i={rounds}${}${}", BASE64.encode(salt), BASE64.encode(digest))
 }
 
-/// By what a password is known from now on. Takes some tenths of a second of a core.
+/// Hashes a password. Takes a few tenths of a second of CPU time.
 ///
 /// # Errors
-/// When the system has no random numbers.
+/// If the system's random number generator fails.
 pub fn digest_of(password: &str) -> Result<String, IdentityError> {
     let (salt, mut digest) = (random::<16>()?, [0; LONG]);
     let rounds = NonZeroU32::new(ROUNDS).unwrap_or(NonZeroU32::MAX);
@@ -33,14 +33,14 @@ pub fn digest_of(password: &str) -> Result<String, IdentityError> {
     Ok(written(ROUNDS, &salt, &digest))
 }
 
-/// Whether it is the one that is known by this; never where nothing is known. Takes as long either way.
+/// Verifies a password. Without a digest it returns `false`, and takes just as long.
 #[must_use]
 pub fn is_known_by(password: &str, digest: Option<&str>) -> bool {
     let fits = fits(password, digest.unwrap_or(&NOBODY));
     fits == Some(true) && digest.is_some()
 }
 
-/// Nothing for what is not written as it is here.
+/// `None` if the digest is malformed or unsupported.
 fn fits(password: &str, digest: &str) -> Option<bool> {
     let mut parts = digest.strip_prefix('$')?.split('$');
     let (kind, rounds) = (parts.next()?, parts.next()?.strip_prefix("i=")?.parse::<NonZeroU32>().ok()?);

@@ -1,7 +1,7 @@
-//! Keys and certificates of one cluster.
+//! Generates the keys and certificates of a cluster.
 //!
-//! The authority is rebuilt from its key and names whenever something is issued: its certificate
-//! need not be parsed for that, and what is issued always names the same issuer.
+//! The issuer is rebuilt from the CA's key and names for each signature. That avoids parsing the whole CA
+//! certificate, and always yields the same issuer name.
 
 use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
@@ -23,22 +23,22 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, pem::PemObject};
 
 use super::{IdentityError, Role};
 
-/// How long the founder's own administrator certificate is valid; nobody's is valid for longer.
+/// The maximum validity of an operator's certificate, and that of the founder's administrator certificate.
 pub(super) const LONGEST: Duration = Duration::from_secs(10 * 31_556_952);
 
-/// `organizationName` as certificates have it (DER).
+/// The DER encoding of the OID `organizationName`.
 const ORGANIZATION: [u8; 5] = [0x06, 0x03, 0x55, 0x04, 0x0a];
 
 /// A certificate and its key, both PEM.
 #[derive(Clone)]
 pub struct Credentials {
-    /// The certificate, and behind it the authority's.
+    /// The certificate, followed by the CA's.
     pub certificate: String,
     /// The private key.
     pub key: String,
 }
 
-/// All PEM texts of a server.
+/// One key set of a server: the CA, its own certificate and key, and the link key.
 #[derive(Clone)]
 pub(super) struct Pki {
     pub ca_pem: String,
@@ -47,12 +47,12 @@ pub(super) struct Pki {
     pub fingerprint: String,
     pub server_pem: String,
     pub server_key: String,
-    /// What authenticates heartbeats.
+    /// The HMAC key for heartbeats.
     pub link_key: [u8; 32],
 }
 
 impl Pki {
-    /// A new authority, with certificates for the founding server and an administrator.
+    /// Generates a CA, with certificates for the founding server and an administrator.
     pub fn create(
         cluster: &str,
         lineage: &Lineage,
@@ -65,7 +65,7 @@ impl Pki {
         Ok((pki, admin))
     }
 
-    /// A new authority, for a server that has its key already.
+    /// Generates a CA, with a certificate for an existing server key.
     pub fn create_for(
         server_key: &KeyPair,
         cluster: &str,
@@ -89,8 +89,8 @@ impl Pki {
         Ok(pki)
     }
 
-    /// The same authority for the registry that a forced recovery begins, with a new key and certificate for the
-    /// server that is left. Servers of the old registry are heard by it, and refused by their lineage.
+    /// Keeps the CA for a forced recovery, with a new key and certificate for the surviving server. Servers
+    /// of the old registry still pass the TLS handshake, and are then refused by their cluster ID.
     pub fn renew(
         &self,
         cluster: &str,
@@ -106,8 +106,8 @@ impl Pki {
         Ok((Self { server_pem, server_key: key.serialize_pem(), link_key, ..self.clone() }, admin))
     }
 
-    /// A server's certificate for its public key, the authority's behind it. It ends, unless some members would refuse it
-    /// then.
+    /// Issues a server's certificate chain. `ends` is `None`, for no expiry, while older members would
+    /// enforce one.
     pub fn issue_server(
         &self,
         cluster: &str,
@@ -134,7 +134,7 @@ impl Pki {
         self.sign(cluster, &params, &public_key)
     }
 
-    /// An operator's certificate and key, good until `end`: people leave, servers do not.
+    /// Issues an operator's certificate and key, valid until `end`.
     pub fn issue_operator(
         &self,
         cluster: &str,
@@ -148,7 +148,7 @@ impl Pki {
         Ok(Credentials { certificate, key: key.serialize_pem() })
     }
 
-    /// An operator's certificate for a key that they have.
+    /// Issues an operator's certificate for an existing key.
     pub fn certify(
         &self,
         cluster: &str,
@@ -165,7 +165,7 @@ impl Pki {
         let mut params = leaf(lineage, name, &format!("{name}.{role}.operator.tasuki"))?;
         // Only `clientAuth`: no operator can pass for a server.
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
-        // A certificate ends on a whole second.
+        // The expiry is rounded down to a whole second.
         ends_at(&mut params, end);
         self.sign(cluster, &params, key)
     }
@@ -182,18 +182,18 @@ impl Pki {
         Ok(format!("{}{}", certificate.pem(), self.ca_pem))
     }
 
-    /// The registry that the authority was made for, which its own certificate names. A recovered one has another
-    /// lineage and the same authority.
+    /// The cluster ID in the CA's own certificate. A forced recovery changes the cluster ID but keeps the CA.
     fn first_lineage(&self) -> Result<Lineage, IdentityError> {
         let authority = certificates(&self.ca_pem).map_err(IdentityError::Crypto)?;
         let der: &[u8] = authority.first().map(AsRef::as_ref).unwrap_or_default();
         let at = der.windows(ORGANIZATION.len()).position(|bytes| bytes == ORGANIZATION);
-        // Behind it: the kind of text, its length, the text.
+        // The OID is followed by a string's tag, length and content.
         let text = at.and_then(|at| match der.get(at + ORGANIZATION.len()..)? {
             [_, length, rest @ ..] => std::str::from_utf8(rest.get(..usize::from(*length))?).ok(),
             _ => None,
         });
-        text.map(Lineage::new).ok_or_else(|| IdentityError::Crypto("the authority names no registry".into()))
+        text.map(Lineage::new)
+            .ok_or_else(|| IdentityError::Crypto("the CA certificate names no cluster ID".into()))
     }
 }
 
@@ -206,7 +206,7 @@ impl Credentials {
         Ok(KeyPair::from_pem(&self.key).map_err(crypto)?.public_key_raw().to_vec())
     }
 
-    /// The key by which its holder is known.
+    /// The fingerprint of the key, which identifies its holder.
     #[must_use]
     pub fn fingerprint(&self) -> Option<Fingerprint> {
         key_in(certificates(&self.certificate).ok()?.first()?)
@@ -219,17 +219,17 @@ pub(super) fn key_in(certificate: &CertificateDer<'_>) -> Option<Fingerprint> {
     Some(Fingerprint::new(sha256_hex(&parsed.subject_public_key_info())))
 }
 
-/// The same of a key that has no certificate yet: what a joining server has sent.
+/// The same fingerprint for a raw public key, as a joining server sends it.
 #[must_use]
 pub fn key_sent(public_key: &[u8]) -> Fingerprint {
     Fingerprint::new(sha256_hex(&RawKey(public_key).subject_public_key_info()))
 }
 
-/// A public key, as its owner has sent it.
+/// A raw P-256 public key.
 pub(super) struct RawKey<'a>(&'a [u8]);
 
 impl<'a> RawKey<'a> {
-    /// An uncompressed point: anything else would make a certificate that nobody can use.
+    /// Accepts only an uncompressed point: anything else would yield an unusable certificate.
     pub fn checked(point: &'a [u8]) -> Result<Self, IdentityError> {
         if point.len() != 65 || point.first() != Some(&4) {
             return Err(IdentityError::Crypto("the public key is not a P-256 point of 65 bytes".into()));
@@ -274,8 +274,8 @@ fn subject(name: &str, lineage: &Lineage) -> DistinguishedName {
     subject
 }
 
-/// Valid long before it was made: a server whose clock is wrong after a power cut must still be
-/// able to talk to its peers. And 9999 is what RFC 5280 writes for "no end".
+/// Backdated, so that a server whose clock is wrong after a power cut can still reach its peers. RFC 5280
+/// uses the year 9999 for "no expiry".
 fn never_expires(params: &mut CertificateParams) {
     params.not_before = date_time_ymd(2000, 1, 1);
     params.not_after = date_time_ymd(9999, 12, 31);
@@ -285,7 +285,7 @@ fn ends_at(params: &mut CertificateParams, end: WallTime) {
     params.not_after = date_time_ymd(1970, 1, 1) + Duration::from_secs(end.0 / 1000);
 }
 
-/// The moment so long from now, by this machine's clock; [`LONGEST`] from now at most.
+/// The time `span` from now, capped at [`LONGEST`].
 pub(super) fn from_now(span: Duration) -> WallTime {
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
     let end = now.as_secs().saturating_add(span.min(LONGEST).as_secs().max(1));
@@ -314,12 +314,11 @@ pub(super) fn check_label(what: &'static str, name: &str) -> Result<(), Identity
     Ok(())
 }
 
-/// Random bytes of the system.
 pub(super) fn random<const N: usize>() -> Result<[u8; N], IdentityError> {
     let mut bytes = [0; N];
     SystemRandom::new()
         .fill(&mut bytes)
-        .map_err(|_| IdentityError::Crypto("the system has no random numbers".into()))?;
+        .map_err(|_| IdentityError::Crypto("the system's random number generator failed".into()))?;
     Ok(bytes)
 }
 

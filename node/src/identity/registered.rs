@@ -1,4 +1,4 @@
-//! What the registry says of certificates: whether they are good still.
+//! Checks certificates against the registry: membership, revocation and expiry.
 
 use std::{
     fmt,
@@ -15,10 +15,10 @@ use tokio::sync::watch;
 use super::{Caller, IdentityError, pki::from_now};
 use crate::app::wall_now;
 
-/// Whether a certificate is good still, as far as this copy of the registry goes.
+/// Checks that a certificate is still valid, according to this copy of the registry.
 ///
 /// # Errors
-/// When it was revoked or has ended, or is of a server that is no member here.
+/// If it was revoked or has expired, or belongs to a server that is not a member.
 pub fn is_good(caller: &Caller, key: &Fingerprint, registry: &State) -> Result<(), IdentityError> {
     match caller {
         Caller::Server(server) => match registry.known(server, key) {
@@ -36,8 +36,8 @@ pub fn is_good(caller: &Caller, key: &Fingerprint, registry: &State) -> Result<(
     }
 }
 
-/// The registry as this server applies it, for ports that are made before there is one. They take every
-/// certificate of the cluster until then.
+/// A late-bound handle to the local registry, for listeners that are created before it. Until it is bound,
+/// they accept every certificate of the cluster.
 #[derive(Clone, Default)]
 pub struct Registered(Arc<Mutex<Option<watch::Receiver<Arc<State>>>>>);
 
@@ -48,7 +48,7 @@ impl fmt::Debug for Registered {
 }
 
 impl Registered {
-    /// From here on certificates are judged by it.
+    /// From now on, checks certificates against this registry.
     pub fn follow(&self, registry: watch::Receiver<Arc<State>>) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(registry);
     }
@@ -58,23 +58,23 @@ impl Registered {
         registry.as_ref().map(|registry| registry.borrow().clone())
     }
 
-    /// As [`is_good`], by what has been applied now.
+    /// Like [`is_good`], against the currently applied state.
     ///
     /// # Errors
-    /// As there.
+    /// As [`is_good`].
     pub fn judge(&self, caller: &Caller, key: &Fingerprint) -> Result<(), IdentityError> {
         self.state().map_or(Ok(()), |registry| is_good(caller, key, &registry))
     }
 
-    /// When a certificate ends that a member gets now, if it does. Before there is a registry, whoever reads that will know
-    /// what to make of it.
+    /// The expiry for a member's certificate issued now; `None` while the cluster's feature level does not
+    /// allow one. Without a registry, certificates expire.
     #[must_use]
     pub fn end(&self) -> Option<WallTime> {
         let may_end = self.state().is_none_or(|registry| registry.ends_certificates());
         may_end.then(|| from_now(GOOD_FOR))
     }
 
-    /// Whether a key was good once and is not any more. Of one that is not known here the others may know more.
+    /// Whether a key was revoked. An unknown key is not: other servers may be more up to date.
     #[must_use]
     pub fn has_given_up(&self, key: &Fingerprint) -> bool {
         self.state().is_some_and(|registry| registry.has_given_up(key))

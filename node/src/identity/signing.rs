@@ -1,24 +1,24 @@
-//! What the cluster's authority signs besides certificates. Every server holds its key, and every
-//! server can check the signature by the authority's certificate alone.
+//! Signatures by the cluster's CA on data other than certificates. Every server holds the CA key, and
+//! verification needs only the CA certificate.
 
 use rcgen::{KeyPair, SigningKey};
 
 use super::{Identity, IdentityError, pki};
 
 impl Identity {
-    /// Signs in the name of the cluster.
+    /// Signs `content` with the CA key.
     ///
     /// # Errors
-    /// When the authority's key cannot be used.
+    /// If the CA key cannot be used.
     pub fn sign(&self, content: &[u8]) -> Result<String, IdentityError> {
         let key = KeyPair::from_pem(&self.used().ca_key).map_err(pki::crypto)?;
         Ok(pki::hex(&key.sign(content).map_err(pki::crypto)?))
     }
 
-    /// Whether a signature was made in the name of this cluster, for exactly this content.
+    /// Verifies a signature by one of the trusted CAs.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// If the signature is malformed or does not match.
     pub fn verify(&self, content: &[u8], signature: &str) -> Result<(), String> {
         let signature = bytes_of(signature).ok_or("the signature is not hexadecimal")?;
         for authority in pki::certificates(&self.ca_pem())? {

@@ -1,4 +1,4 @@
-//! TLS as the cluster uses it: one authority, certificates on both sides.
+//! The cluster's TLS configurations, with mutual authentication (mTLS), and explanations of TLS errors.
 
 use std::{error::Error, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -24,17 +24,17 @@ pub fn server_domain(server: &ServerName) -> String {
     format!("{server}.server.tasuki")
 }
 
-/// Makes *ring* the process's cryptography. Without a word, rustls panics as soon as a second
-/// provider is linked in by some dependency.
+/// Installs *ring* as the process's crypto provider. Without an explicit choice, rustls panics once a
+/// dependency links a second provider.
 pub(super) fn choose_provider() {
-    // An error says that it has been chosen before.
+    // An error means that a provider is already installed.
     let _ = ring::default_provider().install_default();
 }
 
 impl Identity {
-    /// For ports at which members and people call. A client certificate is checked when there is one; a call without one
-    /// is refused by the service, which can say why (only the join needs none). To be made anew when other authorities are
-    /// trusted, which it names.
+    /// The configuration for the gRPC port. A client certificate is optional here and verified if present;
+    /// the service refuses calls without one, so that it can explain why (only a join needs none). Rebuild it
+    /// when the trusted CAs change, because it advertises their names.
     #[must_use]
     pub fn server_tls(&self) -> Arc<rustls::ServerConfig> {
         let hints = self.keys.now().signed.root_hint_subjects().to_vec();
@@ -43,15 +43,15 @@ impl Identity {
         Arc::new(config)
     }
 
-    /// For exports of volumes over TCP: whoever connects shows the certificate of a server or of an
-    /// administrator of this cluster, which the registry says is good still.
+    /// The configuration for volume exports over TCP. It requires a valid certificate of a server or an
+    /// administrator of this cluster.
     #[must_use]
     pub fn export_tls(&self, registered: Registered) -> Arc<rustls::ServerConfig> {
         let exports = Some(Exports { lineage: self.lineage().clone(), registered });
         Arc::new(self.shown_to(Clients { keys: self.keys.clone(), hints: Vec::new(), exports }))
     }
 
-    /// Every connection begins with a certificate that is checked: none goes on from an earlier one.
+    /// Session resumption is off, so that every connection's certificate is verified.
     fn shown_to(&self, clients: Clients) -> rustls::ServerConfig {
         choose_provider();
         let config = rustls::ServerConfig::builder().with_client_cert_verifier(Arc::new(clients));
@@ -61,7 +61,7 @@ impl Identity {
         config
     }
 
-    /// For browsers: they show no certificate.
+    /// The configuration for the web manager, without client certificates.
     #[must_use]
     pub fn web_tls(&self) -> Arc<rustls::ServerConfig> {
         choose_provider();
@@ -78,11 +78,11 @@ impl Identity {
         own.first().map(fingerprint).unwrap_or_default()
     }
 
-    /// The way to a member at this address, with this server's certificate. `patience` is for the connection, and again
-    /// for its handshake: a machine that is stopped still accepts connections.
+    /// An mTLS endpoint for a member. The timeout `patience` applies to the connection and again to the
+    /// handshake, because a suspended process still accepts connections.
     ///
     /// # Errors
-    /// When this server's own keys cannot be used.
+    /// If this server's own keys cannot be used.
     pub fn way_to(
         &self,
         to: &ServerName,
@@ -98,7 +98,8 @@ impl Identity {
         self.keys.answering()?.way(endpoint.connect_timeout(patience), to, shown).map_err(wrong)
     }
 
-    /// The same for a client that goes by the calendar, as those of other makers do. No member calls another one so.
+    /// A client configuration that enforces validity dates, as third-party clients do. Members never call
+    /// each other with it.
     #[must_use]
     pub fn client_tls(&self, to: &ServerName) -> ClientTlsConfig {
         choose_provider();
@@ -126,7 +127,7 @@ impl Credentials {
     }
 }
 
-/// An error with its innermost cause, which says most.
+/// The message of an error's root cause.
 fn words(error: &dyn Error) -> String {
     let mut last = error;
     while let Some(source) = last.source() {
@@ -135,7 +136,7 @@ fn words(error: &dyn Error) -> String {
     last.to_string()
 }
 
-/// What a failed connection means for an operator, when it failed because of a certificate.
+/// Explains a failed connection to an operator, if TLS caused the failure.
 #[must_use]
 pub fn explain_tls(error: &(dyn Error + 'static)) -> Option<String> {
     let mut next = Some(error);
@@ -162,14 +163,14 @@ pub fn explain_tls(error: &(dyn Error + 'static)) -> Option<String> {
     None
 }
 
-/// How rustls begins what it says of an alert.
+/// The prefix of rustls's message for a TLS alert.
 const ALERT: &str = "received fatal alert: ";
 
 fn explain(error: &rustls::Error) -> String {
     let text = match error {
         rustls::Error::InvalidCertificate(
             CertificateError::UnknownIssuer | CertificateError::BadSignature,
-        ) => "its certificate is of another cluster",
+        ) => "its certificate belongs to another cluster",
         rustls::Error::InvalidCertificate(
             CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
         ) => "another server of the cluster answers there",
@@ -177,19 +178,18 @@ fn explain(error: &rustls::Error) -> String {
             "its certificate is not a server's"
         }
         rustls::Error::InvalidCertificate(CertificateError::Revoked) => {
-            "its key is good no more: that server has another one, or was taken out"
+            "its key was revoked: that server has a new key, or was removed"
         }
         rustls::Error::InvalidCertificate(
             CertificateError::Expired | CertificateError::ExpiredContext { .. },
         ) => {
-            "its certificate has ended, by this machine's clock: look at the clocks of both; a server that runs gets the \
-             next one by itself"
+            "its certificate has expired by this machine's clock: check both clocks; a running server renews its own"
         }
         rustls::Error::AlertReceived(UnknownCA | DecryptError | BadCertificate) => {
-            "it says that our certificate is of another cluster"
+            "it says that our certificate belongs to another cluster"
         }
         rustls::Error::AlertReceived(CertificateExpired) => "it says that our certificate has expired",
-        rustls::Error::InvalidMessage(_) => "what answers there does not speak TLS",
+        rustls::Error::InvalidMessage(_) => "the peer does not speak TLS",
         other => return format!("TLS: {other} (TSK-1111)"),
     };
     format!("{text} (TSK-1111)")

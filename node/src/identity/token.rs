@@ -1,8 +1,8 @@
 //! Join tokens: `tasuki1.<id>.<secret>.<authority>`.
 //!
-//! The id finds the token in the registry, which keeps only a digest of the secret. The last part
-//! is the beginning of the authority's fingerprint: with it, the joining server knows whom it is
-//! talking to before it sends the secret.
+//! The id identifies the token in the registry, which stores only a digest of the secret. The last part is a
+//! prefix of the CA's fingerprint, with which the joining server verifies the cluster before it sends the
+//! secret.
 
 use std::fmt;
 
@@ -17,7 +17,7 @@ const AUTHORITY: usize = 32;
 /// A join token. Its text is shown once; `Debug` hides the secret.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Token {
-    /// Finds it in the registry.
+    /// Identifies the token in the registry.
     pub id: String,
     secret: String,
     authority: String,
@@ -32,10 +32,10 @@ impl Token {
         })
     }
 
-    /// Reads a token's text; space around it does not matter.
+    /// Parses a token, ignoring surrounding whitespace.
     ///
     /// # Errors
-    /// Says which part is wrong.
+    /// If a part is malformed.
     pub fn parse(text: &str) -> Result<Self, IdentityError> {
         let refuse = |why| Err(IdentityError::TokenForm(why));
         let parts: Vec<&str> = text.trim().split('.').collect();
@@ -66,7 +66,7 @@ impl Token {
         format!("{PREFIX}.{}.{}.{}", self.id, self.secret, self.authority)
     }
 
-    /// The secret, for the server that has been verified.
+    /// The secret. Send it only to a verified server.
     #[must_use]
     pub fn secret(&self) -> &str {
         &self.secret

@@ -1,6 +1,5 @@
-//! What a server vouches for with its own key, so that every other server of the cluster believes it: who has
-//! logged in, for example. Each word says for what it is good, and is good for nothing else. Nothing is shared for
-//! that: a server that is no member any more vouches for nobody.
+//! Tokens that a server signs with its own key and every member accepts, such as web sessions. Each is bound
+//! to one purpose. No secret is shared, so the tokens of a removed server become invalid.
 
 use std::fmt;
 
@@ -11,10 +10,10 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, UnixTime};
 
 use super::{Caller, Identity, IdentityError, caller_from_certificates, is_good, keys::Keys, pki};
 
-/// Nothing that TLS signs with the same key begins so.
+/// Domain separation from what TLS signs with the same key. Changing it invalidates all tokens.
 const BEGINS: &str = "what a server of a Tasuki cluster vouches for: ";
 
-/// Makes and checks such words.
+/// Signs and verifies tokens.
 pub struct Voucher {
     lineage: Lineage,
     keys: Keys,
@@ -27,10 +26,10 @@ impl fmt::Debug for Voucher {
 }
 
 impl Identity {
-    /// For what this server vouches for, and for what others do.
+    /// A signer and verifier that uses this server's current keys.
     ///
     /// # Errors
-    /// When the identity's own files are not what they should be.
+    /// If the server's key cannot be parsed.
     pub fn voucher(&self) -> Result<Voucher, IdentityError> {
         KeyPair::from_pem(&self.used().server_key).map_err(pki::crypto)?;
         Ok(Voucher { lineage: self.lineage().clone(), keys: self.keys.clone() })
@@ -38,10 +37,10 @@ impl Identity {
 }
 
 impl Voucher {
-    /// A text that says this, for one purpose. It holds no secret, and can be read by who has it.
+    /// Signs `content` for one purpose. The token is not encrypted.
     ///
     /// # Errors
-    /// When the key cannot be used.
+    /// If the key cannot be used.
     pub fn vouch(&self, purpose: &str, content: &[u8]) -> Result<String, IdentityError> {
         let used = self.keys.now().held.used().clone();
         let key = KeyPair::from_pem(&used.server_key).map_err(pki::crypto)?;
@@ -51,14 +50,14 @@ impl Voucher {
         Ok(parts.map(|part| BASE64.encode(part)).join("."))
     }
 
-    /// What such a text says, when a member of this registry vouches for it, for this purpose.
+    /// Returns a token's content, if a server of this cluster signed it for this purpose.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// If the token is malformed, or its signature or signer is invalid.
     pub fn vouched(&self, purpose: &str, text: &str, registry: &State) -> Result<Vec<u8>, String> {
         let parts: Option<Vec<Vec<u8>>> = text.split('.').map(|part| BASE64.decode(part).ok()).collect();
         let Some([content, signature, certificate]) = parts.as_deref() else {
-            return Err("it has not three parts".to_owned());
+            return Err("it does not have three parts".to_owned());
         };
         let certificate = CertificateDer::from(certificate.as_slice());
         let parsed = webpki::EndEntityCert::try_from(&certificate).map_err(|error| error.to_string())?;
@@ -75,7 +74,7 @@ impl Voucher {
             Caller::Server(server) if registry.speaks_for_others(server) => {
                 is_good(&by, &key, registry).map_err(|error| error.to_string())?;
             }
-            other => return Err(format!("{other} vouches for nobody")),
+            other => return Err(format!("{other} may not sign tokens")),
         }
         Ok(content.clone())
     }

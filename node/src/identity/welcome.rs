@@ -1,7 +1,7 @@
-//! What passes between a joining server and the one that lets it in.
+//! The key exchange of a join.
 //!
-//! The joining server makes its key itself and sends only the public half; the answer travels over
-//! a connection whose authority the token has vouched for.
+//! The joining server generates its own key and sends only the public half. The response travels over a
+//! connection whose CA was verified against the token.
 
 use std::{path::Path, sync::Arc};
 
@@ -27,36 +27,36 @@ pub struct KeyRequest {
     folder: Folder,
 }
 
-/// The answer to a join: all that a member needs.
+/// The response to a join: the new member's identity and keys.
 #[derive(Clone)]
 pub struct Welcome {
     /// The server that joins.
     pub server: ServerName,
     /// The Raft id it was given.
     pub raft_id: RaftId,
-    /// The registry's lineage.
+    /// The cluster ID.
     pub lineage: Lineage,
     /// The cluster's name.
     pub cluster: String,
-    /// The authority's certificate, PEM.
+    /// The CA certificate, PEM.
     pub ca_pem: String,
-    /// The authority's key, PEM: every server can let others in.
+    /// The CA key, PEM, so that every server can admit others.
     pub ca_key: String,
     /// The key that authenticates heartbeats, 32 bytes.
     pub link_key: Vec<u8>,
-    /// The server's new certificate, PEM, with the authority's behind it.
+    /// The server's new certificate followed by the CA's, PEM.
     pub server_pem: String,
-    /// The highest incarnation known of a server of this name; the next start counts on from it.
+    /// The highest incarnation known for this server name; the next start continues from it.
     pub last_incarnation: Incarnation,
-    /// While the cluster gets new keys: those that come next, and how far the answering server has come with them.
+    /// The next key set, during a key rotation.
     pub second: Option<NextKeys>,
 }
 
 impl Welcome {
-    /// What a member gets by its role.
+    /// Restricts the keys to a member's role: see [`Offer::for_role`].
     ///
     /// # Errors
-    /// When the kernel has no random numbers.
+    /// If the system's random number generator fails.
     pub fn for_role(self, role: Role) -> Result<Self, IdentityError> {
         let Self { ca_pem, ca_key, link_key, server_pem, second, .. } = self;
         let Offer { ca_pem, ca_key, link_key, server_pem } =
@@ -70,11 +70,10 @@ impl Welcome {
 }
 
 impl KeyRequest {
-    /// Prepares `data` for the identity of `server` and makes its key.
+    /// Prepares `data` for the identity of `server` and generates its key.
     ///
     /// # Errors
-    /// When `data` already holds an identity or cannot be written, or the name cannot stand in a
-    /// certificate: before anything is sent.
+    /// If `data` already holds an identity or cannot be written, or the name is invalid in a certificate.
     pub fn new(data: &Path, server: &ServerName) -> Result<Self, IdentityError> {
         check_server_name(server)?;
         let folder = Folder::create(data)?;
@@ -82,11 +81,11 @@ impl KeyRequest {
         Ok(Self { server: server.clone(), key, folder })
     }
 
-    /// As [`KeyRequest::new`], with the key of an earlier try with this token where there was one: by it the
-    /// cluster knows this server again, and repeats an answer that was lost.
+    /// Like [`KeyRequest::new`], but reuses the key of an earlier attempt with this token. The cluster
+    /// recognises that key and repeats a lost response.
     ///
     /// # Errors
-    /// As there.
+    /// As [`KeyRequest::new`].
     pub fn again(data: &Path, server: &ServerName, token: &Token) -> Result<Self, IdentityError> {
         let request = Self::new(data, server)?;
         if let Some(key) = request.folder.begun_with(&token.id) {
@@ -130,7 +129,7 @@ impl KeyRequest {
         };
         let held = Held { first: Arc::new(first), second };
         if !held.trusted().iter().any(|pki| token.is_of(&pki.fingerprint)) {
-            return Err(wrong("it handed out another authority than the token names".into()));
+            return Err(wrong("it sent a certificate authority that does not match the token".into()));
         }
         let facts = Facts {
             format: Format::default(),
@@ -145,9 +144,9 @@ impl KeyRequest {
     }
 }
 
-/// A server that was let in. It counts as joined once this is kept: until then the join can be repeated.
+/// The identity of an admitted server. The join completes when it is stored, and can be retried until then.
 pub struct Admitted {
-    /// Who it is.
+    /// The new identity.
     pub identity: Identity,
     last: Incarnation,
     folder: Folder,

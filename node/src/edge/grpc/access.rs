@@ -1,4 +1,4 @@
-//! `tasuki.v1.Access`.
+//! `tasuki.v1.Access`: operators' certificates.
 
 use tasuki_actors::handle::Accepted;
 use tasuki_core::{ids::Fingerprint, time::WallTime};
@@ -6,17 +6,17 @@ use tasuki_core::{ids::Fingerprint, time::WallTime};
 use crate::app::access::{Certificate, Renewed, Standing};
 
 calls! {
-    /// Every certificate that is known.
+    /// Lists the known certificates.
     fn access_list() -> Vec<Certificate> = ListAccessRequest, |app, by| app.access_list(&by).await;
-    /// Lists a certificate that somebody was given.
+    /// Records an issued certificate.
     fn access_note(fingerprint: Fingerprint, name: String, role: String, until_ms: WallTime) -> Accepted
         = NoteAccessRequest, |app, by| app.access_note(&by, fingerprint, name, role, until_ms).await;
-    /// Makes certificates of people and programs good for nothing.
+    /// Revokes operators' certificates.
     fn access_revoke(
         fingerprint: Option<Fingerprint>, name: Option<String>, unlisted: bool, acknowledged: bool
     ) -> Accepted = RevokeAccessRequest,
         |app, by| app.access_revoke(&by, fingerprint, name, unlisted, acknowledged).await;
-    /// A new certificate in place of a listed one, for the same key.
+    /// Renews a listed certificate, for the same key.
     fn access_renew(public_key: Vec<u8>) -> Renewed = RenewAccessRequest,
         |app, by| app.access_renew(&by, &public_key).await;
 }

@@ -1,4 +1,4 @@
-//! `tasuki.v1.Alert`.
+//! `tasuki.v1.Alert`: listing and acknowledging alerts.
 
 use std::collections::BTreeSet;
 
@@ -8,12 +8,12 @@ use tasuki_core::registry::alerts::{Alert, Seen, Severity};
 use crate::app::alerts::{AlertFilter, NoticeTried};
 
 calls! {
-    /// The newest alerts that pass a filter, in order of time.
+    /// The newest alerts that match a filter, oldest first.
     fn alert_list(filter: Option<AlertFilter>, limit: Option<usize>) -> Vec<Alert> = ListAlertsRequest,
         |app, by| app.alert_list(&by, filter, limit);
-    /// Notes for everybody that somebody has seen alerts.
+    /// Acknowledges alerts, cluster-wide.
     fn alert_seen(ids: BTreeSet<u64>) -> Accepted = SeenAlertsRequest, |app, by| app.alert_seen(&by, ids).await;
-    /// Sends a trial message by every way that is configured.
+    /// Sends a test message over every configured notification channel.
     fn alert_test() -> Vec<NoticeTried> = TestAlertsRequest, |app, by| app.alert_test(&by).await;
 }
 

@@ -1,5 +1,5 @@
-//! Operators' calls come in at the port that servers call each other at, and are answered on other
-//! threads: a forecast that computes for seconds must not delay a vote, or a round for a lease.
+//! Offloads operators' calls to another runtime. They share a port with calls between servers, and a forecast
+//! that computes for seconds must not delay a vote or a lease renewal.
 
 use std::{
     mem,
@@ -44,7 +44,7 @@ pub(super) struct AsideService<S> {
     faces: Handle,
 }
 
-/// `/tasuki.v1.Peer/Append`, for example.
+/// Whether a path belongs to the `Peer` service, such as `/tasuki.v1.Peer/Append`.
 fn is_of_a_server(path: &str) -> bool {
     let service = path.strip_prefix('/').and_then(|path| path.split_once('/'));
     service.is_some_and(|(service, _)| service == SERVICE_NAME)
@@ -65,17 +65,17 @@ where
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
-        // The one that is ready answers; the clone may not be ready yet.
+        // Uses the service that was polled ready; the clone may not be.
         let next = self.inner.clone();
         let mut ready = mem::replace(&mut self.inner, next);
         if is_of_a_server(request.uri().path()) {
             return Box::pin(ready.call(request));
         }
-        // Ends when its caller has gone.
+        // The task is aborted if the caller disconnects.
         let answering = AbortOnDropHandle::new(self.faces.spawn(async move { ready.call(request).await }));
         Box::pin(async move {
             answering.await.unwrap_or_else(|error| {
-                tracing::error!(%error, "a call was not answered");
+                tracing::error!(%error, "a call's handler failed");
                 Ok(Status::internal("this call ended without an answer; the server's log has the reason")
                     .into_http())
             })

@@ -1,4 +1,4 @@
-//! `tasuki.v1.Backup`.
+//! `tasuki.v1.Backup`: backup and restore of the registry.
 
 use futures::{StreamExt as _, stream};
 use tasuki_core::registry::wishes::Wishes;
@@ -11,16 +11,16 @@ use crate::{
     client::Client,
 };
 
-/// So much of it goes into one message.
+/// The bytes of a backup in each message.
 const PIECE: usize = 512 << 10;
 
 calls! {
-    /// Makes what was wanted once wanted again; unless confirmed, says only what would follow.
+    /// Restores the configuration and desired state; a dry run unless `confirmed`.
     fn registry_restore(text: String, file: String, wishes: Option<Wishes>, confirmed: bool) -> Rollback = RestoreBackupRequest,
         |app, by| app.registry_restore(&by, &text, &file, wishes, confirmed).await;
 }
 
-/// The registry, in pieces.
+/// Streams a backup in chunks.
 pub(super) fn serve_pieces(served: &mut Served) {
     served.follow("registry_backup", |app, by, MakeBackupRequest {}| {
         let backup = app.registry_backup(&by)?;
@@ -30,10 +30,10 @@ pub(super) fn serve_pieces(served: &mut Served) {
 }
 
 impl Client {
-    /// The registry as the content of a backup file.
+    /// Downloads a backup of the registry.
     ///
     /// # Errors
-    /// As the node says, because it cannot be reached, or because a part of it was lost on the way.
+    /// If the node refuses or is unreachable, or the backup arrives incomplete.
     pub async fn registry_backup(&self) -> Result<Vec<u8>, AppError> {
         let mut pieces = self.follow::<_, Vec<u8>>(MakeBackupRequest {}).await?;
         let mut whole = Vec::new();
@@ -42,7 +42,7 @@ impl Client {
         }
         match Backup::read(&whole) {
             Ok(_) => Ok(whole),
-            Err(why) => Err(AppError::Unreachable(format!("the backup did not arrive whole: {why}"))),
+            Err(why) => Err(AppError::Unreachable(format!("the backup arrived incomplete: {why}"))),
         }
     }
 }

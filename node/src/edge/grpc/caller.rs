@@ -1,4 +1,4 @@
-//! Who makes a call, as the service layer knows callers.
+//! Authenticates a gRPC call, and maps its caller to a name and role of the service layer.
 
 use nix::unistd::{User, getuid};
 use tasuki_core::{
@@ -17,7 +17,7 @@ use crate::{
     identity::{self, caller_of, is_good, key_of},
 };
 
-/// What stands behind such names, which are no local administrator's.
+/// Appended to a certificate's name if that equals a local administrator's.
 pub(in crate::edge) const BY_CERTIFICATE: &str = ", by certificate";
 
 /// Turns connections into callers.
@@ -30,21 +30,21 @@ pub struct Gate {
 }
 
 impl Gate {
-    /// For the registry of this lineage. On a local socket, root and the user that runs the node are
-    /// administrators, some have another role, and everybody else is refused.
+    /// For this cluster ID. On a local socket, root and the node's own user are administrators, users with a
+    /// local role have that role, and all others are refused.
     #[must_use]
     pub fn new(lineage: Lineage) -> Self {
         let own = getuid();
         let own_name = User::from_uid(own).ok().flatten().map(|user| user.name);
-        // What is wrong with them has been said at the start.
+        // An invalid value was already reported at startup.
         let local_roles = LocalRoles::of_this_server().unwrap_or_default();
         Self { lineage, own_uid: own.as_raw(), own_name, local_roles }
     }
 
-    /// Who makes this call, to the method with this path.
+    /// Authenticates a call to the method at `path`.
     ///
     /// # Errors
-    /// A certificate of another cluster, one that is good no more, or a local user who has no business here.
+    /// If the certificate is foreign, revoked or expired, or a local user has no role.
     pub fn caller<T>(&self, request: &Request<T>, path: &str, app: &App) -> Result<Caller, AppError> {
         let caller = caller_of(request.extensions(), &self.lineage)?;
         if let Some(key) = key_of(request.extensions()) {
@@ -55,12 +55,12 @@ impl Gate {
         }
         let is_server = matches!(caller, identity::Caller::Server(_));
         let admitted = self.admit(caller)?;
-        // A server has checked who asks before it passes the question on.
+        // A server that forwards a call has already authenticated its caller.
         let for_whom = is_server.then(|| behalf_of(request)).flatten();
         Ok(for_whom.unwrap_or(admitted))
     }
 
-    /// In the history a certificate that is called as a local administrator does not pass for them.
+    /// Keeps a certificate from impersonating a local administrator in the history.
     fn told_apart(&self, name: String) -> String {
         if name == "root" || Some(&name) == self.own_name.as_ref() {
             return format!("{name}{BY_CERTIFICATE}");
@@ -107,7 +107,7 @@ impl From<identity::Role> for Role {
     }
 }
 
-/// Whether a certificate is good for this call, as far as this server has applied the registry.
+/// Checks a certificate for this call, against the locally applied registry.
 fn may_call(
     caller: &identity::Caller,
     key: &Fingerprint,
@@ -115,12 +115,12 @@ fn may_call(
     registry: &State,
 ) -> Result<(), AppError> {
     let identity::Caller::Server(server) = caller else { return Ok(is_good(caller, key, registry)?) };
-    // By this a server learns at its start that it was taken out.
+    // This call tells a starting server that it was removed.
     if path == ShowProfileRequest::PATH {
         return Ok(());
     }
     is_good(caller, key, registry)?;
-    // A witness asks nothing but for keys, and nothing for others.
+    // A witness may only ask for keys, and may not forward calls.
     let is_for_keys = [CollectKeysRequest::PATH, CertifyRequest::PATH].contains(&path);
     if !is_for_keys && !registry.speaks_for_others(server) {
         let (who, has, needs) = (caller.to_string(), Role::Nobody, Role::Viewer);
@@ -129,11 +129,11 @@ fn may_call(
     Ok(())
 }
 
-/// Whose question it is that a server passes on: their name, hexadecimal, and their role.
+/// The headers of a forwarded call: the original caller's name, in hexadecimal, and role.
 const BEHALF_NAME: &str = "tasuki-behalf-name";
 const BEHALF_ROLE: &str = "tasuki-behalf-role";
 
-/// A call to another server in the name of the caller who made one here. Only servers are believed.
+/// Marks a request as forwarded on behalf of `by`. The receiver honours this only from servers.
 #[must_use]
 pub fn on_behalf<T>(mut request: Request<T>, by: &Caller) -> Request<T> {
     let name: String = by.name.bytes().map(|byte| format!("{byte:02x}")).collect();

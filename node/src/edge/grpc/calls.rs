@@ -1,8 +1,8 @@
-//! How a call is served and made. [`calls!`] has a line for each method: what it is called, its request
-//! field by field, its answer, and what the service layer does. It makes of it what the node serves and
-//! the method of [`Client`](crate::client::Client) with the same name.
+//! Serves and makes gRPC calls. [`calls!`] takes one entry per method: its name, request fields, response and
+//! service-layer call. It generates the node's handler and the [`Client`](crate::client::Client) method of
+//! the same name.
 //!
-//! Inside, a method is bytes in, bytes out: tonic and HTTP are compiled once, not once for each method.
+//! Internally a method maps bytes to bytes, so tonic and HTTP are compiled once instead of once per method.
 
 use std::{
     collections::BTreeMap,
@@ -42,13 +42,13 @@ use crate::{
     identity::key_of,
 };
 
-/// The calls of a service: `fn name(fields: of the request) -> Answer = Request, |app, by| what is done;`.
+/// Declares a service's calls: `fn name(request fields) -> Response = Request, |app, by| handler;`.
 macro_rules! calls {
     ($(
         $(#[$about:meta])*
         fn $name:ident($($field:ident: $type:ty),*) -> $answer:ty = $request:ident, |$app:ident, $by:ident| $act:expr;
     )*) => {
-        /// What the node serves.
+        /// Registers the handlers.
         pub(super) fn serve(served: &mut $crate::edge::grpc::calls::Served) {
             $(served.answer(stringify!($name), |$app, $by, request: tasuki_proto::v1::$request| async move {
                 let tasuki_proto::v1::$request { $($field),* } = request;
@@ -62,7 +62,7 @@ macro_rules! calls {
             $(#[$about])*
             ///
             /// # Errors
-            /// As the node says, or because it cannot be reached.
+            /// If the node returns an error or is unreachable.
             pub async fn $name(&self, $($field: $type),*) -> Result<$answer, $crate::app::AppError> {
                 self.ask(tasuki_proto::v1::$request {
                     $($field: $crate::edge::grpc::convert::OnWire::into_wire($field)),*
@@ -72,18 +72,18 @@ macro_rules! calls {
     };
 }
 
-/// A field of a request.
+/// Converts a request field.
 pub(super) fn asked<T: OnWire<M>, M>(field: M) -> Result<T, AppError> {
     T::from_wire(field).map_err(not_understood)
 }
 
-/// A request that cannot be understood.
+/// The error for a malformed request.
 #[expect(clippy::needless_pass_by_value, reason = "made for map_err")]
 pub(super) fn not_understood(error: Malformed) -> AppError {
     AppError::Invalid(error.to_string())
 }
 
-/// Who asks, if they may ask at all, their connection, and their request.
+/// The authentication result, the connection's details and the encoded request.
 type Asked = (Result<Caller, AppError>, Peer, Bytes);
 
 /// What the transport knows of a caller.
@@ -97,28 +97,28 @@ struct Peer {
 
 type Answer = BoxFuture<'static, Result<Vec<u8>, Status>>;
 type Answers = BoxStream<'static, Result<Vec<u8>, Status>>;
-/// Goes on for as long as somebody follows it, or until it is lost.
+/// A response stream that lasts until the client disconnects or an error occurs.
 type Held<A> = BoxStream<'static, Result<A, AppError>>;
 
 #[derive(Clone)]
 enum Method {
-    /// For anybody: who asks is not asked.
+    /// Needs no authentication.
     Open(Arc<dyn Fn(App, Asked) -> Answer + Send + Sync>),
     One(Arc<dyn Fn(App, Asked) -> Answer + Send + Sync>),
     Many(Arc<dyn Fn(App, Asked) -> Result<Answers, Status> + Send + Sync>),
 }
 
-/// Every method by its path, with what it is called here.
+/// Every method by its gRPC path, with its Rust name.
 type Methods = BTreeMap<&'static str, (&'static str, Method)>;
 
-/// What is served.
+/// The table of handlers.
 #[derive(Default)]
 pub(super) struct Served {
     methods: Methods,
 }
 
 impl Served {
-    /// Serves a method with one answer.
+    /// Serves a unary method.
     pub(super) fn answer<Q, A, F>(&mut self, name: &'static str, act: fn(App, Caller, Q) -> F)
     where
         Q: Call,
@@ -132,7 +132,7 @@ impl Served {
         self.methods.insert(Q::PATH, (name, Method::One(Arc::new(one))));
     }
 
-    /// As [`Served::answer`], for what has to know by which certificate somebody calls.
+    /// Like [`Served::answer`], for a method that needs the key of the caller's certificate.
     pub(super) fn answer_by_key<Q, A>(
         &mut self,
         name: &'static str,
@@ -165,7 +165,7 @@ impl Served {
         self.methods.insert(Q::PATH, (name, Method::One(Arc::new(one))));
     }
 
-    /// Serves a method that anybody may call.
+    /// Serves a method that needs no authentication.
     pub(super) fn answer_anybody<Q, A, F>(&mut self, name: &'static str, act: fn(App, Q) -> F)
     where
         Q: Call,
@@ -179,7 +179,7 @@ impl Served {
         self.methods.insert(Q::PATH, (name, Method::Open(Arc::new(open))));
     }
 
-    /// Serves a method that a stream of answers follows.
+    /// Serves a server-streaming method.
     pub(super) fn follow<Q, A>(
         &mut self,
         name: &'static str,
@@ -195,8 +195,8 @@ impl Served {
         self.methods.insert(Q::PATH, (name, Method::Many(Arc::new(many))));
     }
 
-    /// As [`Served::follow`], for what lasts as long as somebody follows it, and may end with an error. It is told
-    /// whether who asks is on this server.
+    /// Like [`Served::follow`], for a stream that holds a claim and may end with an error. The handler is
+    /// told whether the caller is local.
     pub(super) fn hold<Q, A>(
         &mut self,
         name: &'static str,
@@ -221,38 +221,38 @@ impl Served {
         services
     }
 
-    /// Every method, as `Group/Start`, and what it is called here.
+    /// Every method, as `Group/Start`, with its Rust name.
     pub(super) fn names(&self) -> Vec<(&'static str, &'static str)> {
         let short = |path: &'static str| path.trim_start_matches("/tasuki.v1.");
         self.methods.iter().map(|(path, (name, _))| (short(path), *name)).collect()
     }
 
-    /// As tonic wants it.
+    /// Builds the tower service.
     pub(super) fn on(self, app: App, lineage: Lineage) -> Face {
         Face { app, gate: Gate::new(lineage), methods: Arc::new(self.methods) }
     }
 }
 
-/// Without a quorum a question with this header is answered from what the server has.
+/// A request header: without quorum, answer from the local, possibly stale state.
 pub const TAKES_OLD: &str = "tasuki-takes-old";
-/// The header of an answer that no quorum confirms.
+/// A response header: no quorum confirmed this response.
 pub const MAY_BE_OLD: &str = "tasuki-may-be-old";
-/// The header of an answer to somebody whose certificate had better be replaced now.
+/// A response header: the caller should renew its certificate now.
 pub const RENEW: &str = "tasuki-renew";
 
 fn has<T>(request: &Request<T>, header: &str) -> bool {
     request.metadata().contains_key(header)
 }
 
-/// Whether who asks had better have the certificate replaced.
+/// Whether the caller's certificate is due for renewal.
 fn renew<T>(head: &Request<T>, app: &App) -> bool {
     key_of(head.extensions()).is_some_and(|key| app.applied().wants_renewal(&key, wall_now()))
 }
 
-/// So often it is looked whether somebody who follows something may do that still.
+/// How often the caller of an open stream is authorised again.
 const MAY_STILL: Duration = Duration::from_secs(5);
 
-/// Until a certificate by which somebody follows something has ended, or was revoked.
+/// Resolves when the certificate of a stream's caller has expired or was revoked.
 async fn until_refused(gate: Gate, head: Arc<Request<()>>, path: String, app: App) -> Status {
     if key_of(head.extensions()).is_none() {
         return pending().await;
@@ -265,7 +265,7 @@ async fn until_refused(gate: Gate, head: Arc<Request<()>>, path: String, app: Ap
     }
 }
 
-/// Answers to the last one, or until somebody has to go.
+/// Forwards a stream until it ends or `refused` resolves.
 fn unless(answers: Answers, refused: BoxFuture<'static, Status>) -> Answers {
     let next = |going: Option<(Answers, BoxFuture<'static, Status>)>| async move {
         let (mut answers, mut refused) = going?;
@@ -277,10 +277,10 @@ fn unless(answers: Answers, refused: BoxFuture<'static, Status>) -> Answers {
     stream::unfold(Some((answers, refused)), next).boxed()
 }
 
-/// How much is read of whoever has shown no certificate: a request to join is much smaller.
+/// The size limit for unauthenticated requests, in bytes. A join request is much smaller.
 pub(super) const STRANGERS_MESSAGE: usize = 16 << 10;
 
-/// What cannot be read is refused as tonic would.
+/// Decodes a request, with the status that tonic would return.
 fn read<Q: prost::Message + Default>(request: Bytes) -> Result<Q, Status> {
     Q::decode(request).map_err(|error| Status::internal(error.to_string()))
 }
@@ -304,7 +304,7 @@ impl Face {
         let by = gate.caller(&head, request.uri().path(), &app);
         let may_ask = by.as_ref().map_err(Clone::clone).and_then(|by| by.must_be(Role::Viewer));
         let mut grpc = Grpc::new(BytesCodec);
-        // Nobody's request is read before it is known who asks.
+        // Authorises the caller before reading the request body.
         match (may_ask, &method) {
             (Ok(()), _) => {}
             (Err(_), Method::Open(_)) => grpc = grpc.max_decoding_message_size(STRANGERS_MESSAGE),

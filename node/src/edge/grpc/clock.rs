@@ -1,9 +1,9 @@
-//! `tasuki.v1.Clock`.
+//! `tasuki.v1.Clock`: clock offsets between servers.
 
 use crate::app::clocks::{ClockHere, ServerClock};
 
 calls! {
-    /// How far each server's clock is from that of the first server that answers.
+    /// Each server's clock offset from the first server that answers.
     fn cluster_clocks() -> Vec<ServerClock> = ListClocksRequest, |app, by| app.cluster_clocks(&by).await;
     /// The answering server's clock.
     fn clock_here() -> ClockHere = ClockHereRequest, |app, by| app.clock_here(&by);

@@ -1,4 +1,4 @@
-//! `tasuki.v1.Cluster`.
+//! `tasuki.v1.Cluster`: cluster status, maintenance, shutdown and join tokens.
 
 use std::time::Duration;
 
@@ -18,19 +18,19 @@ use crate::app::{
 };
 
 calls! {
-    /// How the cluster is.
+    /// The cluster's status.
     fn cluster_status() -> ClusterStatus = ClusterStatusRequest, |app, by| app.cluster_status(&by).await;
-    /// Groups run on, unwatched.
+    /// Enters maintenance mode: groups keep running, unmanaged.
     fn cluster_suspend() -> Accepted = SuspendRequest, |app, by| app.cluster_suspend(&by).await;
-    /// Groups are watched again.
+    /// Leaves maintenance mode.
     fn cluster_resume() -> Accepted = ResumeRequest, |app, by| app.cluster_resume(&by).await;
     /// Stops every group and every node.
     fn cluster_shutdown(after: AfterStop, acknowledged: bool) -> Accepted = ClusterShutdownRequest,
         |app, by| app.cluster_shutdown(&by, after, acknowledged).await;
-    /// Makes a one-time token with which one server may join.
+    /// Issues a single-use join token.
     fn cluster_token(server: Option<ServerName>, valid_seconds: Option<Duration>) -> IssuedToken
         = IssueTokenRequest, |app, by| app.cluster_token(&by, server, valid_seconds).await;
-    /// Every time that the cluster keeps to.
+    /// The cluster's timeouts and intervals.
     fn cluster_times() -> ClusterTimes = ClusterTimesRequest, |app, by| app.cluster_times(&by);
     /// The live supervision tree of the node as indented text.
     fn cluster_tree() -> String = TreeRequest, |app, by| app.cluster_tree(&by).await;
@@ -61,7 +61,7 @@ words! {
 }
 or_nothing!(i32: GossipState);
 
-/// A caller learns the revision only.
+/// Only the revision is sent.
 impl OnWire<wire::Accepted> for Accepted {
     fn into_wire(self) -> wire::Accepted {
         wire::Accepted { revision: self.revision.into_wire() }
@@ -72,7 +72,7 @@ impl OnWire<wire::Accepted> for Accepted {
     }
 }
 
-/// Not saying anything means that the machine stays up.
+/// An unspecified value leaves the machine running.
 impl OnWire<i32> for AfterStop {
     fn into_wire(self) -> i32 {
         (match self {

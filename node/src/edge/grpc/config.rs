@@ -1,4 +1,4 @@
-//! `tasuki.v1.Config`.
+//! `tasuki.v1.Config`: validating, pushing and rolling back the configuration.
 
 use tasuki_core::{group::changes::ResourceChange, ids::Revision};
 
@@ -11,21 +11,21 @@ use crate::app::{
 };
 
 calls! {
-    /// Finds the mistakes in a configuration.
+    /// Validates a configuration.
     fn config_check(text: String, file: String) -> Vec<Problem> = CheckConfigRequest,
         |app, by| app.config_check(&by, &text, &file);
-    /// Makes a configuration the cluster's, if every server can work with it.
+    /// Activates a configuration, if it passes validation on every server.
     fn config_push(text: String, file: String, dry_run: bool) -> Push = PushConfigRequest,
         |app, by| app.config_push(&by, &text, &file, dry_run).await;
-    /// The present configuration.
+    /// The active configuration.
     fn config_show() -> Shown = ShowConfigRequest, |app, by| app.config_show(&by).await;
-    /// What differs between two configurations; the second is the present one if none is named.
+    /// The diff between two revisions; `to` defaults to the active one.
     fn config_diff(from: Revision, to: Option<Revision>) -> String = DiffConfigRequest,
         |app, by| app.config_diff(&by, from, to).await;
-    /// Goes back to an earlier configuration; unless confirmed, says only what would follow.
+    /// Rolls back to an earlier configuration; a dry run unless `confirmed`.
     fn config_rollback(revision: Revision, confirmed: bool) -> Rollback = RollbackConfigRequest,
         |app, by| app.config_rollback(&by, revision, confirmed).await;
-    /// What only the node can know about a configuration, once it has applied that revision.
+    /// Runs the node's local checks on a configuration, once it has applied the revision `wait_for`.
     fn config_check_here(text: String, wait_for: Revision) -> LocalCheck = CheckHereRequest,
         |app, by| app.config_check_here(&by, &text, wait_for).await;
 }

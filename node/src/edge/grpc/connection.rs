@@ -1,5 +1,5 @@
-//! One connection of the port at which members and people call: its handshake, what is asked over it, and its end. None
-//! stands for ever, so that whoever calls shows a certificate again and again.
+//! Serves one connection on the gRPC port. Connections have a maximum age, so that client certificates are
+//! verified again regularly.
 
 use std::{io, sync::Arc, time::Duration};
 
@@ -13,10 +13,10 @@ use tower::util::MapRequestLayer;
 use super::{aside::Aside, serve::server};
 use crate::edge::places::{Guest, Places};
 
-/// A client that opens connections and says nothing does not hold them for longer.
+/// The TLS handshake timeout, which stops a silent client from holding a connection.
 const HANDSHAKE_WITHIN: Duration = Duration::from_secs(5);
 
-/// What connections share.
+/// The state shared by all connections.
 #[derive(Clone)]
 pub(super) struct Reception {
     places: Places,
@@ -30,17 +30,17 @@ impl Reception {
         Self { places, tls: tls.into(), routes: routes.prepare(), faces }
     }
 
-    /// The same for whoever comes from now on.
+    /// Uses another TLS configuration for new connections.
     pub fn with(self, tls: Arc<ServerConfig>) -> Self {
         Self { tls: tls.into(), ..self }
     }
 
-    /// Serves one until it is over, or nothing new is asked over it: what runs when its time is up, or at `until`, is
-    /// finished, and whoever calls connects again for the next.
+    /// Serves a connection until it closes, reaches its maximum age, or `until` is cancelled. Running calls
+    /// then finish, and the client reconnects for the next.
     pub async fn serve(self, guest: Guest, until: CancellationToken) {
         let (gone, stays) = (guest.gone(), self.places.stays());
         let shaking = timeout(HANDSHAKE_WITHIN, self.tls.accept(guest));
-        // Whoever is refused hears why from TLS.
+        // A refused client learns the reason from the TLS alert.
         let Some(Ok(Ok(stream))) = until.run_until_cancelled(shaking).await else { return };
         let places = self.places;
         let called = MapRequestLayer::new(move |request: Request<Body>| {
@@ -63,7 +63,7 @@ impl Reception {
                 over,
             );
         if let Err(error) = served.await {
-            tracing::debug!(%error, "a connection has ended");
+            tracing::debug!(%error, "connection closed");
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Values of ours and what they are on the wire. Each field is written once, by [`messages!`] beside the
-//! calls that carry it, for both ways: clients read with it what the node wrote.
+//! Converts between domain types and protobuf messages. [`messages!`] lists each field once, beside the calls
+//! that carry it, and generates both directions.
 
 use std::{collections::BTreeSet, net::IpAddr, path::PathBuf, time::Duration};
 
@@ -14,26 +14,26 @@ use tasuki_core::{
     time::{Timestamp, WallTime},
 };
 
-/// A message that does not say what it must.
+/// A message with a missing or invalid field.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the message has no usable {0}")]
+#[error("the message has a missing or invalid {0}")]
 pub struct Malformed(pub &'static str);
 
 type Result<T> = std::result::Result<T, Malformed>;
 
-/// A value of ours that is an `M` on the wire.
+/// A domain type that is encoded as `M`.
 pub trait OnWire<M>: Sized {
-    /// To the wire.
+    /// Encodes the value.
     fn into_wire(self) -> M;
 
-    /// From the wire.
+    /// Decodes the value.
     ///
     /// # Errors
-    /// For what has no meaning here.
+    /// If a field is missing or invalid.
     fn from_wire(message: M) -> Result<Self>;
 }
 
-/// Structs and their messages, as `Ours = Theirs { same, names; ours = theirs }`.
+/// Maps structs to messages: `Ours = Theirs { same, names; ours = theirs }`.
 macro_rules! messages {
     ($($ours:ty = $wire:ident { $($same:ident),* $(; $($field:ident = $theirs:ident),*)? })*) => {$(const _: () = {
         use tasuki_proto::v1 as wire;
@@ -58,7 +58,7 @@ macro_rules! messages {
             }
         }
 
-        // Inside another message it can be missing.
+        // A nested message is optional in protobuf.
         impl OnWire<Option<wire::$wire>> for $ours {
             fn into_wire(self) -> Option<wire::$wire> {
                 Some(self.into_wire())
@@ -71,7 +71,7 @@ macro_rules! messages {
     };)*};
 }
 
-/// What is a message there and needs no struct here: a value, or some in a row.
+/// Maps a single value or a tuple to a message.
 macro_rules! wrapped {
     ($($ours:ty = $wire:ident { $($field:ident),* })*) => {$(const _: () = {
         use tasuki_proto::v1 as wire;
@@ -94,7 +94,7 @@ macro_rules! wrapped {
     };)*};
 }
 
-/// Enums whose words are called the same there.
+/// Maps enums to protobuf enums with the same variant names.
 macro_rules! words {
     ($($ours:ident = $wire:ident { $($word:ident),* })*) => {$(const _: () = {
         use tasuki_proto::v1 as wire;
@@ -116,7 +116,7 @@ macro_rules! words {
     };)*};
 }
 
-/// Enums that are text there: the words that JSON has for them too.
+/// Maps enums to strings, spelled as in JSON.
 macro_rules! spelled {
     ($($ours:ty),*) => {$(const _: () = {
         use $crate::edge::grpc::convert::{Malformed, OnWire, read_word, spell};
@@ -133,7 +133,7 @@ macro_rules! spelled {
     };)*};
 }
 
-/// Where the wire has no "none" of its own, `""` and 0 say it.
+/// Maps `None` to the protobuf default, `""` or 0.
 macro_rules! or_nothing {
     ($wire:ty: $($ours:ty),*) => {$(const _: () = {
         use $crate::edge::grpc::convert::{Malformed, OnWire};
@@ -156,7 +156,7 @@ macro_rules! or_nothing {
 pub(super) fn spell(word: &impl Serialize) -> String {
     match serde_json::to_value(word) {
         Ok(serde_json::Value::String(word)) => word,
-        _ => String::new(), // only words come here
+        _ => String::new(), // only unit variants are passed
     }
 }
 
@@ -269,7 +269,7 @@ macro_rules! narrow {
 }
 narrow!(u8, u16);
 
-/// Who does not know levels has the first one.
+/// A peer that predates feature levels sends 0, which means the base level.
 impl OnWire<u32> for Level {
     fn into_wire(self) -> u32 {
         self.0
@@ -281,7 +281,7 @@ impl OnWire<u32> for Level {
 }
 or_nothing!(u32: Level);
 
-/// At most so many; without a number, as many as usual.
+/// A limit; 0 means the default.
 impl OnWire<u32> for Option<usize> {
     fn into_wire(self) -> u32 {
         self.map_or(0, |number| u32::try_from(number).unwrap_or(u32::MAX))
@@ -292,7 +292,7 @@ impl OnWire<u32> for Option<usize> {
     }
 }
 
-/// Whole seconds, and never none of them, which would mean the default.
+/// Whole seconds, at least 1, because 0 means the default.
 impl OnWire<u64> for Option<Duration> {
     fn into_wire(self) -> u64 {
         self.map_or(0, |span| span.as_secs().max(1))
@@ -356,7 +356,7 @@ impl OnWire<String> for Author {
 /// As JSON.
 impl OnWire<String> for ClusterConfig {
     fn into_wire(self) -> String {
-        // What the registry keeps as JSON can be written as JSON.
+        // Cannot fail: the registry stores it as JSON.
         serde_json::to_string(&self).unwrap_or_default()
     }
 

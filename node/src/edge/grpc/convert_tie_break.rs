@@ -1,4 +1,4 @@
-//! The tie-break record, to the wire and back.
+//! Converts the tie-break record to and from protobuf.
 
 use tasuki_core::{
     ids::{Lineage, RaftId},
@@ -6,7 +6,7 @@ use tasuki_core::{
 };
 use tasuki_proto::v1::{self as wire, tie_break_record::Mode as WireMode};
 
-/// To the wire.
+/// Encodes the record.
 #[must_use]
 pub fn record_out(record: &Record) -> wire::TieBreakRecord {
     let mode = match record.mode {
@@ -17,16 +17,18 @@ pub fn record_out(record: &Record) -> wire::TieBreakRecord {
     wire::TieBreakRecord { lineage: record.lineage.to_string(), number: record.number, mode: Some(mode) }
 }
 
-/// From the wire.
+/// Decodes the record.
 ///
 /// # Errors
-/// A mode that this version does not know: that is not "nobody", and must not be taken for it.
+/// If its mode is unknown to this version, which must not be mistaken for a default.
 pub fn record_in(record: wire::TieBreakRecord) -> Result<Record, String> {
     let mode = match record.mode {
         Some(WireMode::Majority(_)) => Mode::Majority,
         Some(WireMode::Pair(pair)) => Mode::Pair(RaftId(pair.first), RaftId(pair.second)),
         Some(WireMode::Sole(one)) => Mode::Sole(RaftId(one)),
-        None => return Err("the record says nothing of who may go on alone; is one side newer?".into()),
+        None => {
+            return Err("the tie-break record has an unknown mode; does one side run a newer version?".into());
+        }
     };
     Ok(Record { lineage: Lineage::new(record.lineage), number: record.number, mode })
 }

@@ -1,4 +1,4 @@
-//! `tasuki.v1.Crew`.
+//! `tasuki.v1.Crew`: process groups.
 
 use futures::StreamExt as _;
 use tasuki_actors::handle::Accepted;
@@ -20,7 +20,7 @@ calls! {
     fn crew_list() -> Vec<Shared> = ListCrewsRequest, |app, by| app.crew_list(&by).await;
 }
 
-/// What goes on for as long as a program is in a crew.
+/// Serves the stream that lasts as long as a program is a member.
 pub(super) fn serve_members(served: &mut Served) {
     served.hold("crew_join", |app, by, near, request: JoinCrewRequest| {
         Ok(app.crew_join(&by, near, (request.name, request.says))?.boxed())
@@ -31,7 +31,7 @@ impl Client {
     /// Joins a crew.
     ///
     /// # Errors
-    /// As the node says, or because it cannot be reached.
+    /// If the node returns an error or is unreachable.
     pub async fn crew_join(&self, name: String, says: String) -> Result<Following<CrewState>, AppError> {
         self.follow(JoinCrewRequest { name, says }).await
     }

@@ -1,14 +1,14 @@
-//! `tasuki.v1.Decision`.
+//! `tasuki.v1.Decision`: the journal of placement decisions.
 
 use tasuki_core::ids::ServerName;
 
 use crate::app::replay::{DecisionLine, Replay, Round};
 
 calls! {
-    /// The last rounds of deciding, and the server that decided.
+    /// The latest decision rounds, and the server that made them.
     fn decision_list(limit: Option<usize>) -> (Vec<Round>, ServerName) = ListDecisionsRequest,
         |app, by| app.decision_list(&by, limit).await;
-    /// Decides a round again.
+    /// Replays a round from its recorded input.
     fn decision_replay(id: u64) -> Replay = ReplayDecisionRequest, |app, by| app.decision_replay(&by, id).await;
 }
 

@@ -1,4 +1,4 @@
-//! `tasuki.v1.Event`.
+//! `tasuki.v1.Event`: the live event stream.
 
 use futures::StreamExt as _;
 use tasuki_actors::handle::Event;
@@ -11,7 +11,7 @@ use crate::{
     client::{Client, Following},
 };
 
-/// What the node serves.
+/// Registers the handlers.
 pub(super) fn serve(served: &mut Served) {
     served.follow("event_watch", |app, by, request: WatchEventsRequest| {
         Ok(app.event_watch(&by, request.object, request.from_revision.map(Revision))?.boxed())
@@ -19,10 +19,10 @@ pub(super) fn serve(served: &mut Served) {
 }
 
 impl Client {
-    /// What happens, with this object or with all: from now on, or from the change after a revision.
+    /// Streams the events of one object or all, from now or after a revision.
     ///
     /// # Errors
-    /// As the node says, or because it cannot be reached.
+    /// If the node returns an error or is unreachable.
     pub async fn event_watch(
         &self,
         object: String,

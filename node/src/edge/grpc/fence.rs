@@ -1,4 +1,4 @@
-//! `tasuki.v1.Fence`.
+//! `tasuki.v1.Fence`: fencing devices and manual fencing.
 
 use tasuki_core::{
     ids::{FenceName, Revision, ServerName},
@@ -10,16 +10,16 @@ use crate::app::fences::{DeviceView, FencingView};
 calls! {
     /// The fencing devices.
     fn fence_list() -> Vec<DeviceView> = ListFencesRequest, |app, by| app.fence_list(&by);
-    /// Which devices fence which server, and how far a fencing is.
+    /// Each server's fencing devices, and the state of its fencing.
     fn fence_status(server: Option<ServerName>) -> Vec<FencingView> = FenceStatusRequest,
         |app, by| app.fence_status(&by, server.as_ref());
-    /// Asks a device whether it answers; if not, why.
+    /// Tests a device, and returns the error if it fails.
     fn fence_test(device: FenceName) -> Option<String> = TestFenceRequest,
         |app, by| app.fence_test(&by, &device).await.map(Result::err);
     /// Fences a server.
     fn fence_now(server: ServerName, acknowledged: bool) -> Revision = FenceNowRequest,
         |app, by| app.fence_now(&by, &server, acknowledged).await;
-    /// Says that a server is off for certain.
+    /// Confirms manually that a server is off.
     fn fence_confirm(server: ServerName, acknowledged: bool) -> Revision = ConfirmFenceRequest,
         |app, by| app.fence_confirm(&by, &server, acknowledged).await;
     /// Ends the fencing of a server.

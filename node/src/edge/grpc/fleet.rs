@@ -1,4 +1,4 @@
-//! Questions to the same face of other servers, with this server's certificate.
+//! Calls the operator API of other servers, with this server's certificate.
 
 use std::{
     net::{IpAddr, SocketAddr},
@@ -28,21 +28,21 @@ use crate::{
     identity::Identity,
 };
 
-/// One address is given up after this.
+/// The connection timeout for each address.
 const CONNECT_WITHIN: Duration = Duration::from_secs(1);
-/// A server is given this long to look at its voting files: a disk may be slow.
+/// The timeout for reading a server's voting files; a disk may be slow.
 const VOTES_WITHIN: Duration = Duration::from_secs(15);
-/// A server is given this long to say how its copies are: it only has to look.
+/// The timeout for a server's replica status, which needs no I/O.
 const MIRRORS_WITHIN: Duration = Duration::from_secs(3);
-/// The best of so many answers is taken: one may have waited somewhere.
+/// The number of clock samples. The one with the smallest error wins.
 const CLOCK_LOOKS: u32 = 5;
-/// A server is given this long to say what time it is.
+/// The timeout for one clock sample.
 const CLOCK_WITHIN: Duration = Duration::from_secs(3);
-/// Files are looked for on the disk.
+/// The timeout for mapping differences to files, which reads the disk.
 const FILES_WITHIN: Duration = Duration::from_secs(90);
-/// And so much for each letter of a configuration: thousands of groups have a million.
+/// Additional time per byte of a configuration: thousands of groups take a megabyte.
 const FOR_A_LETTER: Duration = Duration::from_micros(20);
-/// A server is given this long to check and to apply.
+/// The timeout for all other calls.
 const ANSWER_WITHIN: Duration = Duration::from_secs(8);
 
 /// The other servers, over mutual TLS.
@@ -147,7 +147,7 @@ impl Fleet for PeerFleet {
                 best = Some(seen);
             }
         }
-        best.ok_or_else(|| "it was not asked".to_owned())
+        best.ok_or_else(|| "no clock sample was taken".to_owned())
     }
 
     async fn logs_there(
@@ -188,7 +188,7 @@ impl Fleet for PeerFleet {
 }
 
 impl PeerFleet {
-    /// Asks at one address after the other, until one answers.
+    /// Tries each address in turn until one answers.
     async fn ask_any<Q: Call + Clone, A: OnWire<Q::Answer>>(
         &self,
         server: &ServerName,

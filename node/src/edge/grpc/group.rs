@@ -1,4 +1,4 @@
-//! `tasuki.v1.Group`.
+//! `tasuki.v1.Group`: status and control of groups.
 
 use tasuki_actors::handle::Accepted;
 use tasuki_core::{
@@ -16,18 +16,18 @@ calls! {
     fn group_list() -> Vec<GroupStatus> = ListGroupsRequest, |app, by| app.group_list(&by);
     /// One group.
     fn group_status(group: GroupName) -> GroupStatus = GetGroupRequest, |app, by| app.group_status(&by, &group);
-    /// Wants a group online; with the caller's own words, or none.
+    /// Sets a group's desired state to online. `because` is an optional reason.
     fn group_start(group: GroupName, on: Option<ServerName>, because: String) -> Accepted = StartGroupRequest,
         |app, by| app.group_start(&by, group, on, because).await;
-    /// Wants a group offline.
+    /// Sets a group's desired state to offline.
     fn group_stop(group: GroupName, force: bool, because: String) -> Accepted = StopGroupRequest,
         |app, by| app.group_stop(&by, group, force, because).await;
-    /// Wants a group elsewhere.
+    /// Requests a switchover.
     fn group_move(group: GroupName, to: Option<ServerName>, force: bool, because: String) -> Accepted
         = MoveGroupRequest, |app, by| app.group_move(&by, group, to, force, because).await;
-    /// Why a group is where it is.
+    /// Explains a group's placement.
     fn explain(group: GroupName) -> Explanation = ExplainGroupRequest, |app, by| app.explain(&by, &group);
-    /// Forgets the failures of a group.
+    /// Resets a group's fail counts.
     fn group_reset(group: GroupName) -> Accepted = ResetGroupRequest, |app, by| app.group_reset(&by, group).await;
 }
 

@@ -16,7 +16,7 @@ use crate::{
     identity::{NextKeys, Welcome},
 };
 
-/// What the node serves.
+/// Registers the handlers.
 pub(super) fn serve(served: &mut Served) {
     served.answer_anybody("cluster_join", |app, request: wire::JoinRequest| async move {
         app.cluster_join(asked(request)?).await
@@ -27,7 +27,7 @@ impl Client {
     /// Presents a token, and becomes a member.
     ///
     /// # Errors
-    /// As the node says, or because it cannot be reached.
+    /// If the node returns an error or is unreachable.
     pub async fn cluster_join(&self, request: JoinRequest) -> Result<Admission, AppError> {
         let request: wire::JoinRequest = request.into_wire();
         self.ask(request).await

@@ -1,4 +1,4 @@
-//! `tasuki.v1.Keys`.
+//! `tasuki.v1.Keys`: key rotation and the renewal of members' certificates.
 
 use tasuki_actors::handle::Accepted;
 use tasuki_core::{ids::Fingerprint, registry::keys::Stage, time::WallTime};
@@ -12,20 +12,20 @@ use crate::{
 };
 
 calls! {
-    /// The newest keys, and who lacks them.
+    /// The newest key set, and the members that lack it.
     fn keys_show() -> KeysReport = ShowKeysRequest, |app, by| app.keys_show(&by).await;
-    /// Makes new keys.
+    /// Starts a key rotation.
     fn keys_renew(acknowledged: bool) -> Accepted = RenewKeysRequest,
         |app, by| app.keys_renew(&by, acknowledged).await;
-    /// Has servers change over to them.
+    /// Switches the servers to the new keys.
     fn keys_finish(acknowledged: bool) -> Accepted = FinishKeysRequest,
         |app, by| app.keys_finish(&by, acknowledged).await;
-    /// What a member does next about keys.
+    /// The calling member's next step in a rotation.
     fn keys_collect(
         public_key: Vec<u8>, first: Fingerprint, second: Option<Fingerprint>, stage: Option<Stage>
     ) -> Collected = CollectKeysRequest,
         |app, by| app.keys_collect(&by, &public_key, first, second.zip(stage)).await;
-    /// The next certificates of the member that asks, when it is time.
+    /// Renews the calling member's certificates, if they are due.
     fn keys_certify(public_key: Vec<u8>, until_ms: WallTime, next_key: Vec<u8>) -> Certificates = CertifyRequest,
         |app, by| app.keys_certify(&by, &public_key, until_ms, &next_key).await;
 }

@@ -1,5 +1,5 @@
-//! Local users besides root who may call: users, and groups with a `%` before them, each with a role. They are a
-//! matter of this server, whose users they are, and stand in its environment.
+//! Roles for local users other than root, by user or `%group`. Users are local to a server, so the roles are
+//! set in its environment.
 
 use std::{env, ffi::CString};
 
@@ -7,10 +7,10 @@ use nix::unistd::{Gid, Group, Uid, User, getgrouplist};
 
 use crate::{app::Role, identity};
 
-/// Who they are, in `/etc/default/tasuki` for example.
+/// The environment variable, set in `/etc/default/tasuki` for example.
 pub const VARIABLE: &str = "TASUKI_LOCAL_ROLES";
 
-/// Who has which role on this server.
+/// The roles of this server's users and groups.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LocalRoles {
     users: Vec<(String, Role)>,
@@ -18,10 +18,10 @@ pub struct LocalRoles {
 }
 
 impl LocalRoles {
-    /// As this process was told.
+    /// Reads the environment.
     ///
     /// # Errors
-    /// When a part of it is none.
+    /// If the variable is invalid.
     pub fn of_this_server() -> Result<Self, String> {
         match env::var(VARIABLE) {
             Ok(text) => Self::parse(&text),
@@ -37,8 +37,7 @@ impl LocalRoles {
                 part.split_once('=').and_then(|(name, role)| Some((name, identity::Role::parse(role)?)));
             let Some((name, role)) = said.filter(|(name, _)| !name.trim_start_matches('%').is_empty()) else {
                 return Err(format!(
-                    "{VARIABLE}: {part:?} gives nobody a role; write USER=ROLE or %GROUP=ROLE, with viewer, operator \
-                     or admin for the role"
+                    "{VARIABLE}: {part:?} is invalid; use USER=ROLE or %GROUP=ROLE, where ROLE is viewer, operator or admin"
                 ));
             };
             match name.strip_prefix('%') {
@@ -49,7 +48,7 @@ impl LocalRoles {
         Ok(roles)
     }
 
-    /// Nobody but root may call.
+    /// Whether no local roles are set.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.users.is_empty() && self.groups.is_empty()

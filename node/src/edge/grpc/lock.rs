@@ -1,4 +1,4 @@
-//! `tasuki.v1.Lock`.
+//! `tasuki.v1.Lock`: distributed locks.
 
 use std::time::Duration;
 
@@ -17,16 +17,16 @@ use crate::{
 };
 
 calls! {
-    /// For how many milliseconds after this call began a lock is held.
+    /// Returns how long the lock stays held, in milliseconds from the start of this call.
     fn lock_renew(claim: String) -> u64 = RenewLockRequest, |app, by| app.lock_renew(&by, &claim);
-    /// Gives a lock back, or a place in its queue.
+    /// Releases a lock, or leaves its queue.
     fn lock_release(claim: String) -> Accepted = ReleaseLockRequest,
         |app, by| app.lock_release(&by, &claim).await;
-    /// Every lock that somebody holds.
+    /// Lists the held locks.
     fn lock_list() -> Vec<Shared> = ListLocksRequest, |app, by| app.lock_list(&by).await;
 }
 
-/// What goes on for as long as a program holds a lock.
+/// Serves the calls that take a lock and confine its job.
 pub(super) fn serve_holders(served: &mut Served) {
     served.hold("lock_take", |app, by, near, request: TakeLockRequest| {
         let TakeLockRequest { name, says, wait_ms } = request;
@@ -39,10 +39,10 @@ pub(super) fn serve_holders(served: &mut Served) {
 }
 
 impl Client {
-    /// Takes a lock, or waits for it: at most so long, or as long as it takes.
+    /// Takes a lock, waiting at most `wait`, or indefinitely if that is `None`.
     ///
     /// # Errors
-    /// As the node says, or because it cannot be reached.
+    /// If the node returns an error or is unreachable.
     pub async fn lock_take(
         &self,
         name: String,
@@ -57,7 +57,7 @@ impl Client {
     /// from an older node, which has neither this call nor [`Client::lock_renew`].
     ///
     /// # Errors
-    /// As the node says, or because it cannot be reached.
+    /// If the node returns an error or is unreachable.
     pub async fn lock_confine(&self, claim: String, pid: u32) -> Result<Option<bool>, AppError> {
         match self.call(Request::new(ConfineJobRequest { claim, pid })).await {
             Ok(answer) => Ok(Some(answer.guarded)),

@@ -1,4 +1,4 @@
-//! `tasuki.v1.Log`.
+//! `tasuki.v1.Log`: support bundles.
 
 use tasuki_proto::v1::CollectLogsRequest;
 
@@ -14,17 +14,17 @@ use crate::{
     client::{Client, Following},
 };
 
-/// What the node serves.
+/// Registers the handlers.
 pub(super) fn serve(served: &mut Served) {
     served
         .follow("log_collect", |app, by, request: CollectLogsRequest| app.log_collect(&by, asked(request)?));
 }
 
 impl Client {
-    /// Logs, settings, state and last decisions of the servers, file after file.
+    /// Streams the servers' logs, settings, state and latest decisions, file by file.
     ///
     /// # Errors
-    /// As the node says, or because it cannot be reached.
+    /// If the node returns an error or is unreachable.
     pub async fn log_collect(&self, wanted: Wanted) -> Result<Following<Piece>, AppError> {
         self.follow::<CollectLogsRequest, _>(wanted.into_wire()).await
     }

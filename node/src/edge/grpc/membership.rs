@@ -1,4 +1,4 @@
-//! `tasuki.v1.Membership`.
+//! `tasuki.v1.Membership`: adding, removing and replacing servers.
 
 use std::{collections::BTreeMap, net::IpAddr, time::Duration};
 
@@ -21,11 +21,11 @@ calls! {
         let new = NewServer { name, comment, addresses: one_each(addresses)?, domain };
         app.server_add(&by, new, dry_run).await
     };
-    /// Has a server stop, if that is wanted, and takes it out of the cluster once it has; to be asked again
-    /// until then.
+    /// Removes a stopped server from the cluster, first stopping it if `stop` is set. Repeat the call until
+    /// it is removed.
     fn server_remove(server: ServerName, stop: bool, acknowledged: bool) -> Removal = RemoveServerRequest,
         |app, by| app.server_remove(&by, &server, stop, acknowledged).await;
-    /// Makes a token with which a machine takes the place of a server that is lost.
+    /// Issues a token with which a new machine replaces a lost server.
     fn server_replace(server: ServerName, valid_seconds: Option<Duration>) -> IssuedToken = ReplaceServerRequest,
         |app, by| app.server_replace(&by, &server, valid_seconds).await;
 }
@@ -34,7 +34,7 @@ fn one_each(all: Vec<(NetworkName, String)>) -> Result<BTreeMap<NetworkName, IpA
     let mut addresses = BTreeMap::new();
     for (network, address) in all {
         let parsed = address.parse();
-        let parsed = parsed.map_err(|_| AppError::Invalid(format!("{address:?} is no address")))?;
+        let parsed = parsed.map_err(|_| AppError::Invalid(format!("{address:?} is not an IP address")))?;
         if addresses.insert(network.clone(), parsed).is_some() {
             return Err(AppError::Invalid(format!("two addresses on network {network}")));
         }

@@ -1,4 +1,4 @@
-//! `tasuki.v1.MirrorAdmin`.
+//! `tasuki.v1.MirrorAdmin`: status and administration of mirrored disks.
 
 use tasuki_core::{
     ids::{GroupName, Revision, ServerName, VolumeName},
@@ -23,26 +23,26 @@ use crate::{
 };
 
 calls! {
-    /// One volume with its copies, or all.
+    /// One volume with its replicas, or all.
     fn mirror_status(volume: Option<VolumeName>) -> Vec<VolumeStatus> = MirrorStatusRequest,
         |app, by| app.mirror_status(&by, volume.as_ref()).await;
-    /// The copies of the node's server.
+    /// The replicas on the answering server.
     fn mirror_here() -> Vec<CopyHere> = MirrorHereRequest, |app, by| app.mirror_here(&by);
-    /// What copies have that others lack: of every server, or of the node's.
+    /// The data that replicas have and others lack: on every server, or only the answering one.
     fn mirror_differences(volume: VolumeName, here: bool) -> Vec<Difference> = MirrorDifferencesRequest,
         |app, by| app.mirror_differences(&by, &volume, here).await;
     /// Adds a mirrored disk to a group.
     fn mirror_create(volume: VolumeName, group: GroupName, keys: Vec<(String, String)>, dry_run: bool) -> Push
         = CreateMirrorRequest, |app, by| app.mirror_create(&by, &volume, &group, keys, dry_run).await;
-    /// Goes on from the copy of this server, whatever others have.
+    /// Declares this server's replica up to date, whatever the others contain.
     fn mirror_force(volume: VolumeName, server: ServerName, confirm: String) -> Revision = ForceMirrorRequest,
         |app, by| app.mirror_force(&by, &volume, &server, &confirm).await;
 }
 
-/// Orders.
+/// Serves resync, verify and resize requests.
 pub(super) fn serve_orders(served: &mut Served) {
     served.answer("mirror_order", |app, by, request: wire::MirrorOrderRequest| async move {
-        // Before the request is read: nobody else is told what is wrong with it.
+        // Authorises before parsing, so that a viewer gets no parse errors.
         by.must_be(Role::Operator)?;
         let (volume, here) = (VolumeName::new(request.volume.as_str()), request.here);
         let order = order_in(request).map_err(not_understood)?;
@@ -51,10 +51,10 @@ pub(super) fn serve_orders(served: &mut Served) {
 }
 
 impl Client {
-    /// Has an order about a volume carried out.
+    /// Runs an operation on a volume.
     ///
     /// # Errors
-    /// As the node says, or because it cannot be reached.
+    /// If the node returns an error or is unreachable.
     pub async fn mirror_order(&self, volume: &VolumeName, order: &Order) -> Result<OrderDone, AppError> {
         self.ask(order_out(volume, order, false)).await
     }

@@ -1,7 +1,7 @@
-//! The gRPC face, `tasuki.v1`: translates to the application service layer and back, and decides
-//! nothing. One file a service, with a line for each call and each message.
+//! The gRPC front end, `tasuki.v1`. It only translates to and from the service layer. Each service has one
+//! file, with an entry for each call and message.
 
-// Before those that use their macros.
+// These come first, because the other modules use their macros.
 #[macro_use]
 pub mod convert;
 #[macro_use]
@@ -58,7 +58,7 @@ pub use self::{
 };
 use crate::app::App;
 
-/// What each file serves.
+/// The functions that register each service's handlers.
 const SERVICES: &[fn(&mut Served)] = &[
     access::serve,
     agent::serve,
@@ -106,8 +106,8 @@ fn served() -> Served {
     served
 }
 
-/// Every call, as `Group/Start`, and the method of [`App`] and of [`Client`](crate::client::Client) that it
-/// is.
+/// Every call, as `Group/Start`, with the name of its method on [`App`] and
+/// [`Client`](crate::client::Client).
 #[must_use]
 pub fn calls() -> Vec<(&'static str, &'static str)> {
     served().names()
@@ -123,7 +123,7 @@ pub async fn routes(
     lineage: Lineage,
 ) -> Result<(Routes, HealthReporter), tonic_reflection::server::Error> {
     let (reporter, health) = tonic_health::server::health_reporter();
-    // Anybody may ask these.
+    // Health and reflection need no authentication.
     let mut router = Routes::new(health.max_decoding_message_size(STRANGERS_MESSAGE))
         .add_service(reflection()?.build_v1()?.max_decoding_message_size(STRANGERS_MESSAGE))
         .add_service(reflection()?.build_v1alpha()?.max_decoding_message_size(STRANGERS_MESSAGE))

@@ -1,4 +1,4 @@
-//! `tasuki.v1.Monitor`.
+//! `tasuki.v1.Monitor`: status and control of monitors.
 
 use std::time::Duration;
 
@@ -14,13 +14,13 @@ calls! {
     /// All monitors, or one.
     fn monitor_status(monitor: Option<MonitorName>) -> Vec<MonitorStatus> = ListMonitorsRequest,
         |app, by| app.monitor_status(&by, monitor.as_ref());
-    /// Has a monitor not look, for so long or until that is lifted.
+    /// Suspends a monitor, for a time or until it is resumed.
     fn monitor_suspend(monitor: MonitorName, seconds: Option<Duration>, because: String) -> Accepted
         = MonitorSuspendRequest, |app, by| app.monitor_suspend(&by, monitor, seconds, because).await;
-    /// Has a suspended monitor look again.
+    /// Resumes a suspended monitor.
     fn monitor_resume(monitor: MonitorName, because: String) -> Accepted = MonitorResumeRequest,
         |app, by| app.monitor_resume(&by, monitor, because).await;
-    /// Has a monitor do as if it had found something wrong.
+    /// Injects a failure into a monitor.
     fn monitor_fail(monitor: MonitorName, server: Option<ServerName>, because: String, acknowledged: bool) -> Accepted
         = MonitorFailRequest, |app, by| app.monitor_fail(&by, monitor, server, because, acknowledged).await;
 }

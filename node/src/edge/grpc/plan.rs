@@ -1,4 +1,4 @@
-//! `tasuki.v1.Plan`.
+//! `tasuki.v1.Plan`: forecasts and explanations.
 
 use std::mem::take;
 
@@ -22,15 +22,15 @@ use crate::{
 };
 
 calls! {
-    /// What the loss of each server, cable and network would do.
+    /// The effect of losing each server, link and network.
     fn plan_matrix() -> Vec<MatrixRow> = MatrixRequest, |app, by| app.plan_matrix(&by).await;
-    /// The state of the cluster as JSON, for plans without it.
+    /// A JSON snapshot of the cluster, for offline forecasts.
     fn plan_picture() -> String = PictureRequest, |app, by| {
         let picture = app.plan_picture(&by).await?;
         serde_json::to_string(&picture)
-            .map_err(|error| AppError::Failed(format!("the state as JSON: {error}")))
+            .map_err(|error| AppError::Failed(format!("cannot encode the state as JSON: {error}")))
     };
-    /// Why everything that has this name is where it is.
+    /// Explains the placement of everything with this name.
     fn explain_named(name: String) -> Vec<Explanation> = ExplainRequest, |app, by| app.explain_named(&by, &name);
 }
 
@@ -43,10 +43,10 @@ pub(super) fn serve_forecast(served: &mut Served) {
 }
 
 impl Client {
-    /// What would follow; `file` is what the configuration is called in complaints about it.
+    /// Runs a forecast. `file` names the configuration in error messages.
     ///
     /// # Errors
-    /// As the node says, or because it cannot be reached.
+    /// If the node returns an error or is unreachable.
     pub async fn plan_forecast(&self, supposed: Supposed, file: String) -> Result<Plan, AppError> {
         self.ask(ForecastRequest { file, ..supposed.into_wire() }).await
     }

@@ -1,4 +1,4 @@
-//! `tasuki.v1.Pool`.
+//! `tasuki.v1.Pool`: server pools.
 
 use tasuki_core::ids::PoolName;
 
@@ -11,7 +11,7 @@ calls! {
     /// Changes attributes of a pool.
     fn pool_modify(name: PoolName, attributes: Vec<(String, String)>, dry_run: bool) -> Push = ModifyPoolRequest,
         |app, by| app.pool_modify(&by, &name, attributes, dry_run).await;
-    /// Takes a pool out of the configuration.
+    /// Removes a pool from the configuration.
     fn pool_delete(name: PoolName, dry_run: bool) -> Push = DeletePoolRequest,
         |app, by| app.pool_delete(&by, &name, dry_run).await;
     /// One pool with its servers, or all.

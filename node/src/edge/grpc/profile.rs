@@ -1,4 +1,4 @@
-//! `tasuki.v1.Profile`.
+//! `tasuki.v1.Profile`: the signed bootstrap configuration.
 
 calls! {
     /// The node's copy of the profile, signed; none if it has none.

@@ -1,4 +1,4 @@
-//! `tasuki.v1.Registry`.
+//! `tasuki.v1.Registry`: read access to the registry and its history.
 
 use futures::StreamExt as _;
 use tasuki_core::{ids::Revision, registry::Change};
@@ -16,10 +16,10 @@ use crate::{
 calls! {
     /// One object.
     fn registry_get(key: String) -> ItemView = GetKeyRequest, |app, by| app.registry_get(&by, &key).await;
-    /// The objects whose keys begin so, and the revision they were read at.
+    /// The objects under a key prefix, and the revision they were read at.
     fn registry_list(prefix: String) -> (Vec<ItemView>, Revision) = ListKeysRequest,
         |app, by| app.registry_list(&by, &prefix).await;
-    /// The last changes: of what has this name, or of the keys that begin so.
+    /// The latest changes that concern a name, or a key prefix.
     fn registry_history(prefix: String, limit: Option<usize>, name: Option<String>) -> Vec<Change> = HistoryRequest,
         |app, by| match name {
             Some(name) => app.history(&by, &name, limit),
@@ -27,7 +27,7 @@ calls! {
         };
 }
 
-/// Changes as they come.
+/// Serves the stream of changes.
 pub(super) fn serve_watch(served: &mut Served) {
     served.follow("registry_watch", |app, by, WatchRegistryRequest { after, prefix }| {
         Ok(app.registry_watch(&by, after.map(Revision), prefix)?.boxed())
@@ -35,10 +35,10 @@ pub(super) fn serve_watch(served: &mut Served) {
 }
 
 impl Client {
-    /// Changes of the keys that begin so, as they come, after this revision or from now on.
+    /// Streams the changes under a key prefix, after a revision or from now.
     ///
     /// # Errors
-    /// As the node says, or because it cannot be reached.
+    /// If the node returns an error or is unreachable.
     pub async fn registry_watch(
         &self,
         after: Option<Revision>,

@@ -1,4 +1,4 @@
-//! `tasuki.v1.Resource`.
+//! `tasuki.v1.Resource`: configuration, status and control of resources.
 
 use tasuki_core::{
     ids::{ResourceName, ServerName},
@@ -23,22 +23,22 @@ calls! {
     /// Changes attributes of a resource.
     fn resource_modify(name: ResourceName, attributes: Vec<(String, String)>, dry_run: bool) -> Push
         = ModifyResourceRequest, |app, by| app.resource_modify(&by, &name, attributes, dry_run).await;
-    /// Takes a resource out of the configuration.
+    /// Removes a resource from the configuration.
     fn resource_delete(name: ResourceName, dry_run: bool) -> Push = DeleteResourceRequest,
         |app, by| app.resource_delete(&by, &name, dry_run).await;
-    /// Lets a resource run.
+    /// Enables a resource.
     fn resource_enable(name: ResourceName) -> Push = EnableResourceRequest,
         |app, by| app.resource_enable(&by, &name, true).await;
-    /// Stops a resource, and lets it run no more.
+    /// Prevents a resource from being started.
     fn resource_disable(name: ResourceName) -> Push = DisableResourceRequest,
         |app, by| app.resource_enable(&by, &name, false).await;
-    /// Wants instances of a resource online.
+    /// Starts instances of a resource.
     fn resource_start(name: ResourceName, on: Option<ServerName>) -> Vec<Acted> = StartResourceRequest,
         |app, by| app.resource_start(&by, &name, on.as_ref()).await;
-    /// Wants instances of a resource offline.
+    /// Stops instances of a resource.
     fn resource_stop(name: ResourceName, on: Option<ServerName>, force: bool) -> Vec<Acted> = StopResourceRequest,
         |app, by| app.resource_stop(&by, &name, on.as_ref(), force).await;
-    /// Wants an instance of a resource elsewhere.
+    /// Relocates an instance of a resource.
     fn resource_relocate(name: ResourceName, from: Option<ServerName>, to: Option<ServerName>, force: bool)
         -> Vec<Acted> = RelocateResourceRequest,
         |app, by| app.resource_relocate(&by, &name, from.as_ref(), to.as_ref(), force).await;

@@ -41,27 +41,26 @@ const BACKLOG: i32 = 1024;
 /// Why the node cannot listen.
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
-    /// Somebody else listens there.
+    /// The address is in use.
     #[error("TSK-1680: {0} is in use by another program; stop it, or choose another port in [cluster]")]
     InUse(String),
-    /// The system refused.
+    /// The operating system refused.
     #[error("TSK-1681: cannot listen on {place}: {source}")]
     Listen {
-        /// Where.
+        /// The address or socket path.
         place: String,
-        /// Why.
+        /// The operating system's error.
         source: io::Error,
     },
-    /// Serving ended.
+    /// The server failed.
     #[error("TSK-1682: serving gRPC failed: {}", chain(.0))]
     Serve(#[from] tonic::transport::Error),
 }
 
-/// Listens on every address. Addresses that the server does not have yet (a cable that comes
-/// later) are no error: the sockets wait for them.
+/// Binds every address. An address that the server does not have yet is no error (`IP_FREEBIND`).
 ///
 /// # Errors
-/// When a port is in use, or the system refuses.
+/// If a port is in use, or the system refuses.
 pub fn bind_tcp(addresses: &[SocketAddr]) -> Result<Vec<TcpListener>, ServeError> {
     addresses.iter().map(|address| bind_one(*address)).collect()
 }
@@ -93,10 +92,10 @@ fn not_bound(place: String, source: io::Error) -> ServeError {
     }
 }
 
-/// As [`serve_tcp_apart`], with everything on the runtime of whoever calls.
+/// Like [`serve_tcp_apart`], with all calls on the current runtime.
 ///
 /// # Errors
-/// As there.
+/// As [`serve_tcp_apart`].
 pub async fn serve_tcp(
     listeners: Vec<TcpListener>,
     identity: Identity,
@@ -106,11 +105,11 @@ pub async fn serve_tcp(
     serve_tcp_apart(listeners, identity, routes, &Handle::current(), shutdown).await
 }
 
-/// Serves on every listener until `shutdown` says so; calls that run are finished first. Operators'
-/// calls are answered on `faces`, so that none of them keeps a call between servers waiting.
+/// Serves on every listener until `shutdown` is cancelled, then lets running calls finish. Operators' calls
+/// run on the runtime `faces`, so that they never delay calls between servers.
 ///
 /// # Errors
-/// When TLS cannot be set up, or a listener fails.
+/// If TLS cannot be set up, or a listener fails.
 pub async fn serve_tcp_apart(
     listeners: Vec<TcpListener>,
     identity: Identity,
@@ -121,7 +120,7 @@ pub async fn serve_tcp_apart(
     serve_in(&Places::new(Room::default()), listeners, identity, routes, faces, shutdown).await
 }
 
-/// The same with these places.
+/// Like [`serve_tcp_apart`], with the given connection limits.
 pub(in crate::edge) async fn serve_in(
     places: &Places,
     listeners: Vec<TcpListener>,
@@ -138,8 +137,8 @@ pub(in crate::edge) async fn serve_in(
     Ok(())
 }
 
-/// Serves at one place. When the cluster trusts other authorities, whoever calls connects again; calls that run are
-/// finished where they began.
+/// Serves one listener. When the trusted CAs change, clients must reconnect; running calls finish on their
+/// old connection.
 async fn serve_one(
     places: Places,
     listener: TcpListener,
@@ -153,7 +152,7 @@ async fn serve_one(
     let mut reception = Reception::new(places.clone(), identity.server_tls(), routes, faces);
     let mut keys = identity.key_changes();
     let served = shutdown.child_token();
-    // Who is served here is told to go when nobody serves any more.
+    // Closes the connections if this future is dropped.
     let _ended = served.clone().drop_guard();
     let mut now = served.child_token();
     let open = TaskTracker::new();
@@ -187,7 +186,7 @@ struct SocketFile(PathBuf);
 
 impl Drop for SocketFile {
     fn drop(&mut self) {
-        // Gone already is as good as removed.
+        // The file may already be gone.
         let _ = fs::remove_file(&self.0);
     }
 }
@@ -211,7 +210,7 @@ fn bind_for(path: &Path, mode: u32) -> Result<LocalSocket, ServeError> {
             }
             fs::remove_file(path).map_err(listen)?;
         }
-        Ok(_) => return Err(listen(io::Error::other("something that is not a socket is there"))),
+        Ok(_) => return Err(listen(io::Error::other("the path exists and is not a socket"))),
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
         Err(error) => return Err(listen(error)),
     }
@@ -233,11 +232,11 @@ pub async fn serve_uds(
     serve_those(socket, routes, shutdown, |_| true).await
 }
 
-/// Serves local users who have a role here, at a socket of their own, until `shutdown` says so. Whoever has none
-/// is not let in: anybody can connect.
+/// Serves users with a local role on a separate socket, until `shutdown` is cancelled. The socket is
+/// world-writable, so connections of other users are dropped.
 ///
 /// # Errors
-/// When the socket cannot be made, or the listener fails.
+/// If the socket cannot be created, or the listener fails.
 pub async fn serve_users(
     path: &Path,
     roles: LocalRoles,

@@ -1,4 +1,4 @@
-//! `tasuki.v1.Server`.
+//! `tasuki.v1.Server`: status, shutdown and standby of servers.
 
 use std::time::Duration;
 
@@ -10,13 +10,13 @@ use crate::app::status::ServerStatus;
 calls! {
     /// Every server, and the one that answers.
     fn server_list() -> (Vec<ServerStatus>, ServerName) = ListServersRequest, |app, by| app.server_list(&by);
-    /// Has a server hand its groups over and stop.
+    /// Moves a server's groups away and stops its node.
     fn server_shutdown(server: ServerName, after: AfterStop) -> Accepted = ServerShutdownRequest,
         |app, by| app.server_shutdown(&by, server, after).await;
-    /// Has a server's groups leave it, and gives it none, for so long or until that is lifted.
+    /// Puts a server on standby, for a time or until it is resumed.
     fn server_standby(server: ServerName, seconds: Option<Duration>, force: bool, because: String) -> Accepted
         = ServerStandbyRequest, |app, by| app.server_standby(&by, server, seconds, force, because).await;
-    /// Gives groups to a server on standby again.
+    /// Ends a server's standby.
     fn server_resume(server: ServerName, because: String) -> Accepted = ServerResumeRequest,
         |app, by| app.server_resume(&by, server, because).await;
 }

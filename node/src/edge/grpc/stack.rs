@@ -1,11 +1,11 @@
-//! `tasuki.v1.Stack`.
+//! `tasuki.v1.Stack`: the components of a node.
 
 use tasuki_core::ids::ServerName;
 
 use crate::app::stack::PartStatus;
 
 calls! {
-    /// The parts of the stack of the server that answers, in the order of their start, and its name.
+    /// The answering server's components in start order, and its name.
     fn stack_status() -> (Vec<PartStatus>, ServerName) = StackStatusRequest, |app, by| app.stack_status(&by).await;
 }
 

@@ -1,5 +1,5 @@
-//! Errors on the wire: a `google.rpc.Status` with an [`wire::ErrorDetail`] in its details, which
-//! any gRPC client can read, and back.
+//! Converts errors to and from `google.rpc.Status`. The details hold a [`wire::ErrorDetail`], which any gRPC
+//! client can read.
 
 use prost::Message;
 use tasuki_proto::v1 as wire;
@@ -42,7 +42,7 @@ impl From<AppError> for Status {
         let detail = wire::ErrorDetail { code, message, remedy, problems: problems.into_wire() };
         let details = RpcStatus {
             code: grpc as i32,
-            // The same as outside: clients (Python's `rpc_status`) refuse details that say something else.
+            // Must equal the outer message: clients such as Python's `rpc_status` reject a mismatch.
             message: text.clone(),
             details: vec![Any { type_url: DETAIL_TYPE.to_owned(), value: detail.encode_to_vec() }],
         };
@@ -50,7 +50,7 @@ impl From<AppError> for Status {
     }
 }
 
-/// The error that made a gRPC status; what has no detail of ours is the transport's.
+/// A status without our detail is a transport error.
 impl From<Status> for AppError {
     fn from(status: Status) -> Self {
         let Some(detail) = detail_of(&status) else { return of_transport(&status) };

@@ -16,14 +16,14 @@ use crate::{
     witness::{RecordFile, WitnessError},
 };
 
-/// One cluster's record.
+/// Serves one cluster's record.
 #[derive(Clone)]
 pub struct TieBreakFace {
     lineage: Lineage,
     record: Arc<RecordFile>,
 }
 
-/// The service over a record.
+/// The service for a record, restricted to servers.
 #[must_use]
 pub fn tie_break_service(
     lineage: Lineage,
@@ -34,7 +34,7 @@ pub fn tie_break_service(
 }
 
 impl TieBreakFace {
-    /// Only for this registry (R24).
+    /// Rejects another cluster ID (R24).
     fn admit(&self, lineage: &str) -> Result<(), Status> {
         if lineage == self.lineage.as_str() {
             return Ok(());
@@ -42,7 +42,7 @@ impl TieBreakFace {
         Err(status(&WitnessError::OtherLineage { ours: self.lineage.clone(), theirs: Lineage::new(lineage) }))
     }
 
-    /// On a thread that may wait for the disk.
+    /// Runs `act` on a blocking thread, because it waits for the disk.
     async fn with_record<T: Send + 'static>(
         &self,
         act: impl FnOnce(&RecordFile) -> Result<T, WitnessError> + Send + 'static,
@@ -55,8 +55,8 @@ impl TieBreakFace {
     }
 }
 
-/// A disk that does not answer is a witness that does not: after it, nothing is known of a swap. All
-/// else is an answer.
+/// An I/O error maps to `UNAVAILABLE`, like an unreachable witness, because the outcome of a swap is then
+/// unknown. Every other error is definite.
 fn status(error: &WitnessError) -> Status {
     tracing::warn!(code = error.code(), "{error}; {}", error.remedy());
     let text = format!("{error} ({})", error.code());
@@ -85,7 +85,7 @@ impl TieBreak for TieBreakFace {
         self.admit(&request.get_ref().lineage)?;
         let wire::SwapTieBreakRequest { from, to, .. } = request.into_inner();
         let from = from.map(record_in).transpose().map_err(Status::invalid_argument)?;
-        let to = to.ok_or_else(|| Status::invalid_argument("there is nothing to swap it for"))?;
+        let to = to.ok_or_else(|| Status::invalid_argument("the request lacks the new record"))?;
         let to = record_in(to).map_err(Status::invalid_argument)?;
         let told = to.to_string();
         let swapped = self.with_record(move |record| record.swap(from.as_ref(), &to)).await?;

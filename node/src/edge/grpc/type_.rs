@@ -1,4 +1,4 @@
-//! `tasuki.v1.Type`.
+//! `tasuki.v1.Type`: resource types.
 
 use tasuki_core::ids::TypeName;
 
@@ -14,7 +14,7 @@ calls! {
         = AddTypeRequest, |app, by| {
             app.type_add(&by, NewObject { name, attributes: Vec::new(), text }, &base, attributes, dry_run).await
         };
-    /// Takes a type out of the configuration.
+    /// Removes a type from the configuration.
     fn type_delete(name: TypeName, dry_run: bool) -> Push = DeleteTypeRequest,
         |app, by| app.type_delete(&by, &name, dry_run).await;
     /// Every type with its base.

@@ -1,4 +1,4 @@
-//! `tasuki.v1.Vote`.
+//! `tasuki.v1.Vote`: voting files.
 
 use std::path::PathBuf;
 
@@ -8,20 +8,20 @@ use crate::app::{
 };
 
 calls! {
-    /// The voting files as the node finds them.
+    /// The voting files as the answering server sees them.
     fn vote_list() -> Vec<VoteView> = ListVotesRequest, |app, by| app.vote_list(&by).await;
-    /// The voting files as every server finds them.
+    /// The voting files as every server sees them.
     fn vote_check() -> Vec<VoteView> = CheckVotesRequest, |app, by| app.vote_check(&by).await;
-    /// What the node finds at these paths.
+    /// Inspects these paths on the answering server.
     fn vote_check_here(paths: Vec<PathBuf>) -> Vec<VoteView> = CheckVotesHereRequest,
         |app, by| app.vote_check_here(&by, &paths).await;
-    /// Makes voting files, and adds them to the configuration.
+    /// Creates voting files, and adds them to the configuration.
     fn vote_add(paths: Vec<PathBuf>, force: bool, dry_run: bool) -> Push = AddVotesRequest,
         |app, by| app.vote_add(&by, paths, force, dry_run).await;
-    /// Takes voting files out of the configuration.
+    /// Removes voting files from the configuration.
     fn vote_remove(paths: Vec<PathBuf>, acknowledged: bool, dry_run: bool) -> Push = RemoveVotesRequest,
         |app, by| app.vote_remove(&by, paths, acknowledged, dry_run).await;
-    /// Makes a voting file in the place of another one.
+    /// Replaces a voting file with a new one.
     fn vote_replace(old_path: PathBuf, new_path: PathBuf, force: bool, dry_run: bool) -> Push = ReplaceVoteRequest,
         |app, by| app.vote_replace(&by, old_path, new_path, force, dry_run).await;
 }

@@ -1,4 +1,4 @@
-//! `tasuki.v1.Web`.
+//! `tasuki.v1.Web`: login links and passwords for the web manager.
 
 use tasuki_actors::handle::Accepted;
 use tasuki_proto::v1::WebLoginRequest;
@@ -10,14 +10,14 @@ use crate::{
 };
 
 calls! {
-    /// Gives somebody a password for the web manager, or another one.
+    /// Sets or changes a user's password.
     fn web_password(name: String, role: String, password: String) -> Accepted = WebPasswordRequest,
         |app, by| app.web_password(&by, name, role, password).await;
-    /// Takes somebody's password back.
+    /// Removes a user's password.
     fn web_withdraw(name: String) -> Accepted = WebWithdrawRequest, |app, by| app.web_withdraw(&by, name).await;
 }
 
-/// Links are for who asks.
+/// Serves login links, which are bound to the caller's certificate.
 pub(super) fn serve_links(served: &mut Served) {
     served.answer_by_key("web_login", |app, by, key, WebLoginRequest {}| app.web_login(by, key));
 }
@@ -26,7 +26,7 @@ impl Client {
     /// A link with which the caller logs in to the web manager of this server.
     ///
     /// # Errors
-    /// As the node says, or because it cannot be reached.
+    /// If the node returns an error or is unreachable.
     pub async fn web_login(&self) -> Result<WebLink, AppError> {
         self.ask(WebLoginRequest {}).await
     }

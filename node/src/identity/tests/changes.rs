@@ -1,4 +1,4 @@
-//! Keys and certificates that take the place of others, while everybody goes on.
+//! Tests of key rotation and certificate renewal without downtime.
 
 use super::*;
 
@@ -159,7 +159,7 @@ async fn between_members_no_date_counts_and_for_everybody_else_it_does() {
     ask(authority.way(endpoint.clone()).unwrap()).await.unwrap();
     let by_the_calendar = endpoint.tls_config(caller.client_tls(&"kiki".into())).unwrap();
     let why = ask(by_the_calendar).await.unwrap_err();
-    assert!(why.contains("has ended, by this machine's clock"), "{why}");
+    assert!(why.contains("has expired by this machine's clock"), "{why}");
 }
 
 #[tokio::test]
@@ -184,7 +184,7 @@ async fn a_key_that_was_given_up_answers_no_member() {
     lala.follow(watch::channel(Arc::new(state)).1);
     let error = lala.way_to(&"kiki".into(), address, PATIENCE).unwrap().connect().await.unwrap_err();
     let why = explain_tls(&error).unwrap();
-    assert!(why.contains("its key is good no more"), "{why}");
+    assert!(why.contains("its key was revoked"), "{why}");
 }
 
 /// Whether a client that would like to goes on from its first connection in the second.
