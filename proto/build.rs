@@ -52,7 +52,7 @@ struct Method {
     streams: bool,
 }
 
-/// Says of every request that belongs to one method only which one that is.
+/// Implements `Call` or `Watch` for every request type that only one method uses.
 fn calls(methods: &[Method]) -> Result<String, std::fmt::Error> {
     let mut uses = BTreeMap::new();
     for method in methods {

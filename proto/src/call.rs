@@ -1,18 +1,18 @@
-//! Which method a request is for: its type says it, so nobody spells a path.
+//! Maps each request type to its gRPC method, so that no code spells out a path.
 
 use prost::Message;
 
-/// A request with one answer.
+/// The request of a unary method.
 pub trait Call: Message + Default + 'static {
-    /// What is answered.
+    /// The response type.
     type Answer: Message + Default + 'static;
     /// The method, for example `/tasuki.v1.Group/Start`.
     const PATH: &'static str;
 }
 
-/// A request that a stream of answers follows.
+/// The request of a server-streaming method.
 pub trait Watch: Message + Default + 'static {
-    /// Each of the answers.
+    /// The type of each streamed response.
     type Answer: Message + Default + 'static;
     /// The method, for example `/tasuki.v1.Event/Watch`.
     const PATH: &'static str;

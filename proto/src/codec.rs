@@ -1,4 +1,4 @@
-//! How messages are written into a stream.
+//! The gRPC codecs: one that preallocates its buffer, and one that passes raw bytes.
 
 use std::marker::PhantomData;
 
@@ -12,12 +12,12 @@ use tonic::{
 };
 use tonic_prost::{ProstCodec, ProstDecoder};
 
-/// What is collected before it goes out, in bytes, and the room that is asked for at a time: several
-/// small frames of a mirror go out together.
+/// The buffer's growth step and flush threshold, in bytes, so that several small mirror frames are sent
+/// together.
 const ROOM: usize = 64 << 10;
 
-/// `application/grpc+proto` as `tonic_prost` writes it, with the room for a whole message before the
-/// message. Without, a buffer grows under a frame of 1 MiB seven times, and is copied as often.
+/// Like the codec of `tonic_prost`, but reserves space for the whole message first. Otherwise a frame of 1
+/// MiB would grow and copy the buffer seven times.
 #[derive(Debug, Clone)]
 pub struct RoomyCodec<T, U>(PhantomData<(T, U)>);
 
@@ -46,7 +46,7 @@ where
     }
 }
 
-/// Writes messages.
+/// The encoder of [`RoomyCodec`].
 #[derive(Debug, Clone)]
 pub struct RoomyEncoder<T>(PhantomData<T>);
 
@@ -64,8 +64,8 @@ impl<T: Message> Encoder for RoomyEncoder<T> {
     }
 }
 
-/// Messages that somebody else reads and writes: one such codec serves every method, where a codec for
-/// each pair of types makes the compiler repeat everything around it for each method.
+/// Passes already encoded messages through. One such codec serves every method, whereas a typed codec makes
+/// the compiler instantiate tonic once per method.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct BytesCodec;
 

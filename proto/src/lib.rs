@@ -1,4 +1,4 @@
-//! The wire types of Tasuki, generated from `proto/tasuki/v1`, and how they are written into a stream.
+//! Tasuki's gRPC types, generated from `proto/tasuki/v1`, and their codecs.
 //!
 //! These types stop at the edge: `core` and the actors never see them.
 
