@@ -131,12 +131,12 @@ outage "power of the active server fails"
 show lab on lala tasuki mirror status
 
 say "kiki comes back: only what changed is copied"
-lacked="$(resyncs lala 'lacks is copied to it')" full="$(resyncs lala 'everything is copied')"
+lacked="$(resyncs lala 'resyncing the changed blocks')" full="$(resyncs lala 'starting a full resync')"
 show docker start tasuki-kiki
 await 120 "kiki" up lala kiki
 await 120 "the copies to be in step" in_step lala
-[ "$(resyncs lala 'lacks is copied to it')" -gt "$lacked" ] || fail "nothing was copied to kiki"
-[ "$(resyncs lala 'everything is copied')" = "$full" ] || fail "everything was copied to kiki"
+[ "$(resyncs lala 'resyncing the changed blocks')" -gt "$lacked" ] || fail "nothing was copied to kiki"
+[ "$(resyncs lala 'starting a full resync')" = "$full" ] || fail "everything was copied to kiki"
 show lab on lala tasuki mirror status
 
 say "The cable between the servers is cut: nobody moves"

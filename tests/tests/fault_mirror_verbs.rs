@@ -133,7 +133,7 @@ fn by_other_names(stage: &Mirrored, active: usize) {
     let (code, said) = typed(&format!("clpmdctrl -f nobody {DISK}"));
     assert!(code != Some(0) && said.contains("is not up to date"), "{said}");
     let (code, said) = typed(&format!("clpmdctrl --break {DISK}"));
-    assert!(code != Some(0) && said.contains("nothing is under way"), "{said}");
+    assert!(code != Some(0) && said.contains("no resync or verification is running"), "{said}");
     let size = (Some(0), format!("{DISK} has 32.0 MiB now\n"));
     assert_eq!(typed(&format!("clpmdctrl --resize 32M {DISK}")), size);
     let (code, said) = typed("clpmdctrl -r none");

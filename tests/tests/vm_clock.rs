@@ -84,6 +84,6 @@ fn a_clock_is_led_by_the_kernel_and_left_alone_when_something_else_keeps_it() {
         assert!(clock.right_in_s.abs_diff(left) <= 16 + 8, "{clock:?}");
     }
     let keeper = |mark: &str| lala(mark).kept_by;
-    assert_eq!(keeper("MARK observed"), "something that the kernel knows");
+    assert_eq!(keeper("MARK observed"), "an unknown service, according to the kernel");
     assert_eq!(keeper("MARK contained"), "its host: this is a container");
 }

@@ -197,7 +197,7 @@ fn a_server_whose_clock_is_wrong_by_years_joins_and_serves_and_says_so() {
     assert!(whole.iter().all(|said| said.contains("Online")), "{}", consoles(&seen));
     let told = [kiki, lala].map(|machine| said(machine, "MARK told").unwrap_or_default());
     assert!(
-        told[0].contains("the clock of lala says 2003-05-01") && !told[1].contains("TSK"),
+        told[0].contains("the clock of lala reads 2003-05-01") && !told[1].contains("TSK"),
         "{}",
         consoles(&seen)
     );

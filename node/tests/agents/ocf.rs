@@ -261,7 +261,7 @@ fn roles() {
     server.stop(&promoted(&[("parameters.stuck", "1")])).unwrap();
     assert!(!server.runs(&role) && !server.runs(&instance));
     let remarks = server.remarks(&role);
-    assert!(remarks.iter().any(|remark| remark.contains("not demoted")), "{remarks:?}");
+    assert!(remarks.iter().any(|remark| remark.contains("demotion failed")), "{remarks:?}");
     server.stop(&instance).unwrap();
     assert_eq!(server.running(), 0);
 }

@@ -77,7 +77,7 @@ fn forced() {
     set(&server, "hang-stop");
     server.stop(&order).unwrap();
     assert_eq!(told(&server), ["start", "stop", "abort", "clean", "check"]);
-    assert!(matches!(&server.remarks(&order)[..], [one] if one.contains("clean has ended it")));
+    assert!(matches!(&server.remarks(&order)[..], [one] if one.contains("stopped by its clean action")));
     assert_eq!(server.running(), 0);
 
     server.start(&order).unwrap();

@@ -64,7 +64,7 @@ mark "before $(clocks)"
 mark "led $(clock watch 30)"
 mark "after $(clocks)"
 clock keep || return
-await 20 'the clock is synchronised by something that the kernel knows' || return
+await 20 'the clock is synchronised by an unknown service, according to the kernel' || return
 sleep 2 # and it goes on to the end of the second that it has begun
 mark "kept $(clock watch 5)"
 mark "observed $(clocks)"
