@@ -76,6 +76,6 @@ fn shutdowns_wait_for_a_clean_stop_and_who_left_over_a_failure_comes_back() {
     must(&trio.servers[0], &["cluster", "shutdown", "--yes"]);
     assert_eq!(stops(), stopped + 1);
     await_true("all servers have left", || Ok(trio.servers.iter().all(has_ended))).unwrap();
-    let killed = |server: &Server| server.log().contains("the lease ended without having been renewed");
+    let killed = |server: &Server| server.log().contains("the lease expired before it was renewed");
     assert!(!trio.servers.iter().any(killed));
 }

@@ -114,7 +114,7 @@ pub enum Cause {
 impl fmt::Display for Cause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::LeaseEnded => f.write_str("the lease expired"),
+            Self::LeaseEnded => f.write_str("the lease expired before it was renewed"),
             Self::ClockJumped => f.write_str("the clock jumped"),
             Self::Asked(why) => write!(f, "the node asked: {why}"),
             Self::Hung(why) => write!(f, "the node hangs: {why}"),

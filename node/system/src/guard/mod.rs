@@ -376,7 +376,7 @@ impl Guard {
                 let outcome = self.hands.stop_all(with_node, cause == Cause::LeaseEnded, deadline);
                 let (took, done) = (clock::now().since(began), outcome == Event::AllStopped);
                 if is_first || done {
-                    tracing::warn!(%cause, ?took, done, "stopped all resources");
+                    tracing::warn!(%cause, ?took, done, "stopped what ran");
                 }
                 return Some(outcome);
             }

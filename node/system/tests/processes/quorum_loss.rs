@@ -1,4 +1,4 @@
-//! What a lease's end leaves, where a group asks for something else than a stop.
+//! Lease expiry for groups that are to be frozen or to keep running.
 
 use std::{fs, path::PathBuf, thread::sleep, time::Duration};
 
