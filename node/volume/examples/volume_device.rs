@@ -1,8 +1,7 @@
-//! Serves a file as a block device: for trying a way to one, and for the tests in virtual machines.
+//! Serves a file as a block device, to try out a backend and for the tests in virtual machines.
 //!
-//! `volume_device ublk|nbd|loop FILE FOLDER RUN`, then orders on standard input: `detach` takes the device
-//! away in order and ends if nobody uses it, `cut` takes it away at once and ends, `grow` makes file and device
-//! twice as large.
+//! `volume_device ublk|nbd|loop FILE FOLDER RUN`, then commands on standard input: `detach` removes an unused
+//! device cleanly and exits, `cut` removes it at once and exits, `grow` doubles the size of file and device.
 
 use std::{
     error::Error,
@@ -31,7 +30,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         "ublk" => DeviceBackend::Ublk,
         "nbd" => DeviceBackend::Nbd,
         "loop" => DeviceBackend::Loop,
-        other => return Err(format!("{other} is no way to a device").into()),
+        other => return Err(format!("{other} is not a device backend").into()),
     };
     let file = OpenOptions::new().read(true).write(true).open(file)?;
     let (requests, asked) = mpsc::channel(128);
@@ -110,7 +109,7 @@ fn zero(file: &File, mut offset: u64, mut length: u64) -> io::Result<()> {
     Ok(())
 }
 
-/// Who asked may be gone.
+/// The requester may be gone.
 fn say<T>(answer: oneshot::Sender<Result<T, BlockError>>, done: io::Result<T>) {
     let _gone = answer.send(done.map_err(|_| BlockError::Io));
 }

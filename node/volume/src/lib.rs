@@ -1,12 +1,13 @@
-//! What moves a volume's bytes: the data path of primary and secondary, the NBD export, the block
-//! device. Knows of no cluster: epochs, generations and peers' modes are told to it.
+//! The I/O side of a mirrored volume: the data path of primary and secondary, the NBD export, and the block
+//! device. This crate knows nothing of the cluster: the caller supplies epochs, generations and the peers'
+//! modes.
 //!
-//! | module | what |
+//! | module | purpose |
 //! |---|---|
-//! | [`block`] | what an export or a device asks of a volume |
-//! | [`path`] | the data path: both legs of a write, the receiver, resync and check |
-//! | [`export`] | NBD on a unix socket, and over TCP with TLS |
-//! | [`device`] | ublk, the kernel's NBD client, or a file over FUSE under a loop device |
+//! | [`block`] | the block I/O interface of a volume |
+//! | [`path`] | the data path: local and remote writes, the receiver, resync and verification |
+//! | [`export`] | NBD on a Unix socket, and over TCP with TLS |
+//! | [`device`] | ublk, the kernel's NBD client, or a loop device over a FUSE file |
 
 pub mod block;
 pub mod device;

@@ -1,10 +1,10 @@
-//! One copy on a machine of its own, its peer on another: joined by TCP. Orders come on standard input, and
-//! whoever gives them stands for the registry: he knows from the console who is good.
+//! Runs one replica, whose peer is on another machine, over TCP. Commands come on standard input. Their
+//! sender acts as the registry, and learns from the console which replica is up to date.
 //!
 //! ```text
-//!  open EPOCH FROM SEED both          writes from this number on, once the peer is met
-//!  open EPOCH FROM SEED alone UPTO    the peer was put out; looks first whether all up to that write is here
-//!  stop                               ends the writes; then both copies are in step and flushed
+//!  open EPOCH FROM SEED both          writes from number FROM, once the peer has connected
+//!  open EPOCH FROM SEED alone UPTO    the peer is outdated; first checks that all writes up to UPTO are here
+//!  stop                               ends the writes; both replicas are then in sync and flushed
 //! ```
 
 use std::{
@@ -42,12 +42,12 @@ use crate::{
     write::{GENERATIONS, write},
 };
 
-/// Where copies listen.
+/// The port on which replicas listen.
 pub const PORT: u16 = 29051;
-/// Writes that may have been begun after the last one that is known.
+/// Writes that may have started after the last known one.
 const AHEAD: u64 = 4096;
 
-/// Where a copy is, and whose.
+/// A replica's paths, its server and its peer.
 pub struct Here<'a> {
     pub meta: &'a Path,
     pub data: &'a Path,
@@ -69,7 +69,7 @@ pub fn options(patience: u64, rate: u64) -> Options {
     }
 }
 
-/// Opens the copy, and lets primaries in.
+/// Opens the replica, and accepts connections from primaries.
 pub async fn begin(
     here: &Here<'_>,
     options: Options,
@@ -103,7 +103,7 @@ pub fn run(here: &Here<'_>, at: SocketAddr, options: Options) {
         let (tell, mut orders) = mpsc::unbounded_channel();
         thread::spawn(move || io::stdin().lines().map_while(Result::ok).try_for_each(|line| tell.send(line)));
         say("MARK up");
-        // One that is told nothing stays a secondary.
+        // Without a command, it stays a secondary.
         let Some(order) = orders.recv().await else { return std::future::pending().await };
         let words: Vec<&str> = order.split(' ').collect();
         let number = |word: &str| word.trim().parse::<u64>().unwrap();
@@ -141,23 +141,23 @@ pub fn run(here: &Here<'_>, at: SocketAddr, options: Options) {
             }
         });
         load((&volume, &door), seed, from, stopped, good).await;
-        // Whoever looks from outside takes the power.
+        // The test cuts the power from outside.
         std::future::pending::<()>().await;
     });
 }
 
-/// How the peer is when a volume is opened.
+/// The peer's state when a volume is opened.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Peer {
-    /// It was never written, as this one.
+    /// Never written, like this replica.
     Blank,
-    /// It is good, and the process before this one was killed: what the log names may differ.
+    /// Up to date, but the previous process was killed, so the regions in the activity log may differ.
     Good,
-    /// It was put out.
+    /// Outdated.
     Out,
 }
 
-/// The decisions of a primary.
+/// Makes a primary's decisions, in place of the cluster.
 pub struct Driver {
     pub me: ServerName,
     pub peer: ServerName,
@@ -165,14 +165,14 @@ pub struct Driver {
     pub epoch: u64,
     pub generation: u64,
     pub volume: Arc<Volume>,
-    /// The peer's copy is good.
+    /// The peer's replica is up to date.
     pub good: watch::Sender<bool>,
-    /// It is called again when its stream has ended.
+    /// Reconnect when the stream has ended.
     pub again: bool,
 }
 
 impl Driver {
-    /// Opens the volume; then goes on deciding beside the caller.
+    /// Opens the volume, then handles its events in a background task.
     pub async fn open(mut self, mut events: mpsc::UnboundedReceiver<VolumeEvent>, peer: Peer) {
         let epoch = Epoch(self.epoch);
         self.volume.store_epoch(epoch).await.unwrap();
@@ -182,7 +182,7 @@ impl Driver {
             loop {
                 match events.recv().await.unwrap() {
                     met @ VolumeEvent::PeerMet { .. } if peer == Peer::Good => {
-                        // It is put out until what may differ is copied.
+                        // It is outdated until the resync is complete.
                         self.on(met).await;
                         break;
                     }
@@ -192,7 +192,7 @@ impl Driver {
                         self.good.send_replace(true);
                         break;
                     }
-                    // It is called again.
+                    // The connection is retried.
                     VolumeEvent::PeerLost { .. } => {}
                     other => say(&format!("{other:?}")),
                 }
@@ -268,7 +268,7 @@ async fn load(
         if rounds.is_multiple_of(4) {
             flush(door).await;
             say(&format!("MARK flushed {}", next - 1));
-            // What was copied has been marked at the target before.
+            // The target was marked inconsistent before anything was copied.
             let progress = volume.view().peers.first().and_then(|peer| peer.progress);
             if let Some(it) = progress.filter(|it| it.done > 0 && it.done < it.total) {
                 say(&format!("MARK amid {} of {}", it.done, it.total));
@@ -286,7 +286,7 @@ async fn flush(door: &Door) {
     done.await.unwrap().unwrap();
 }
 
-/// Reads every block that was or may have been written, as a client; how many there are.
+/// Reads and checks every block that may have been written. Returns their number.
 async fn look(door: &Door, seed: u64, upto: u64) -> Result<usize, String> {
     let written = Written::upto(seed, upto + AHEAD);
     for (block, numbers) in &written.blocks {
@@ -299,7 +299,7 @@ async fn look(door: &Door, seed: u64, upto: u64) -> Result<usize, String> {
     Ok(written.blocks.len())
 }
 
-/// A block has the last write up to `upto`, or a later one.
+/// Checks that a block has the last write up to `upto`, or a later one.
 fn judge(bytes: &[u8], block: u64, numbers: &[u64], upto: u64) -> Result<(), String> {
     let required = numbers.iter().copied().filter(|number| *number <= upto).max().unwrap_or(0);
     for number in numbers_of(bytes, block) {
@@ -312,7 +312,8 @@ fn judge(bytes: &[u8], block: u64, numbers: &[u64], upto: u64) -> Result<(), Str
     Ok(())
 }
 
-/// Both copies of a pair that was stopped are whole, equal, and have every write of these: first and last.
+/// Checks that both replicas of a stopped pair are consistent and equal, and have every write in `spans`
+/// (first and last).
 pub fn compare(seed: u64, copies: [&Here<'_>; 2], spans: &[(u64, u64)]) -> Result<String, String> {
     let mut written = Written::default();
     for (first, last) in spans {
@@ -344,7 +345,7 @@ pub fn compare(seed: u64, copies: [&Here<'_>; 2], spans: &[(u64, u64)]) -> Resul
     Ok(format!("{} blocks are as they should be on both", written.blocks.len()))
 }
 
-/// How a copy is, by its own record.
+/// A replica's state according to its superblock.
 pub fn state(meta: &Path, server: &str) -> DiskState {
     let area = Arc::new(FileArea::data(meta, None).unwrap());
     Management::open(area, &owner(server)).unwrap().superblock().disk

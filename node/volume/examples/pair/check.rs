@@ -1,4 +1,4 @@
-//! What must be found on a disk that lost its power.
+//! Checks the invariants of a disk after a power loss.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -68,7 +68,7 @@ fn part(disk: &Arc<dyn Area>, index: usize) -> Arc<dyn Area> {
     Arc::new(Part { disk: disk.clone(), offset: place.offset, size: place.size })
 }
 
-/// The writes, and which are to which block.
+/// The numbers of the writes to each block.
 #[derive(Default)]
 pub struct Written {
     pub blocks: BTreeMap<u64, Vec<u64>>,
@@ -88,12 +88,12 @@ impl Written {
     }
 }
 
-/// What was found.
+/// The result of a check.
 #[derive(Default)]
 struct Found {
     /// Blocks in which the copies differ.
     differ: BTreeSet<u64>,
-    /// Extents that the maps and logs name.
+    /// Extents that the dirty maps and activity logs cover.
     named: u64,
     /// A resync into the second copy has begun and not ended.
     half: bool,
@@ -101,14 +101,14 @@ struct Found {
     active: usize,
 }
 
-/// What a copy must have: everything up to the first write, and nothing after the second.
+/// A replica must have all writes up to the first number, and none after the second.
 fn due(index: usize, first: &Management, second: &Management, line: &Line) -> Option<(u64, u64)> {
     let (primary, peer) = (first.superblock(), second.superblock());
     if index == 0 || line.both == 1 {
         return Some((line.flushed, u64::MAX));
     }
-    // R30: a copy into which a resync has begun says so; before that nothing new is in it, and once it
-    // is of the primary's lineage again all is.
+    // R30: a resync target is marked inconsistent. Before that it has no new write, and once it shares the
+    // primary's history again it has all.
     match peer.disk {
         DiskState::Inconsistent => None,
         _ if peer.history == primary.history => Some((line.flushed, u64::MAX)),
@@ -116,7 +116,7 @@ fn due(index: usize, first: &Management, second: &Management, line: &Line) -> Op
     }
 }
 
-/// Looks at both copies.
+/// Checks both replicas.
 fn look(disk: &Arc<dyn Area>, written: &Written, line: &Line) -> Result<Found, String> {
     let open = |index: usize, server: &str| {
         Management::open(part(disk, index), &owner(server)).map_err(|error| error.to_string())
@@ -180,7 +180,7 @@ fn look(disk: &Arc<dyn Area>, written: &Written, line: &Line) -> Result<Found, S
     Ok(found)
 }
 
-/// Both servers are back: the first is opened again, and what may differ is copied.
+/// Restarts both servers: the first becomes primary again, and resyncs the second.
 fn resync(disk: &Arc<dyn Area>, written: &Written) -> Result<(), String> {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
     runtime.block_on(async {
@@ -226,7 +226,7 @@ pub fn fail(why: &str) -> ! {
     std::process::exit(1);
 }
 
-/// A disk as a reset left it, while the writes up to `flushed` were known to be flushed.
+/// Checks a disk image after a reset. The writes up to `flushed` were known to be flushed.
 pub fn image(path: &Path, seed: u64, flushed: u64) {
     // The checks open it for writing, the file is the test's own.
     let disk: Arc<dyn Area> = Arc::new(FileArea::data(path, None).unwrap());
@@ -247,7 +247,7 @@ pub fn image(path: &Path, seed: u64, flushed: u64) {
     println!("equal after the resync");
 }
 
-/// Which sectors survive: at odd states in blocks, at even ones each for itself.
+/// Whether a sector survives. Odd states decide per block, even ones per sector.
 fn survives(state: u64, write: usize, sector: u64) -> bool {
     let unit = if state % 2 == 1 { sector / 8 } else { sector };
     mixed(state << 32 ^ unit << 12 ^ write as u64) % 100 < [10, 50, 90][usize::try_from(state % 3).unwrap()]
@@ -263,16 +263,16 @@ fn newest_line(disk: &dyn Area) -> Line {
     lines.max_by_key(|line| line.sequence).unwrap_or_default()
 }
 
-/// What is on its way to the first copy's management area when the power goes.
+/// The writes in flight to the first replica's management area when the power fails.
 #[derive(Clone, Copy, Debug, Default)]
 struct Amid {
-    /// A log block that regions have left because there was no room.
+    /// A log block that evicts regions.
     evicting: bool,
     /// A map page, while the log was full.
     mapping: bool,
 }
 
-/// A recording, as it is played.
+/// The replay of a recording.
 struct Replay {
     seed: u64,
     disk: MemoryArea,
@@ -280,10 +280,11 @@ struct Replay {
     amid: Amid,
     /// Entries played.
     entries: u64,
-    /// Moments at which the power could be lost, and those at which it was.
+    /// Possible power-loss points, and those that were simulated.
     moments: u64,
     losses: u64,
-    /// Of these: with the second copy out, amid a resync, amid an eviction, amid the writing of a map.
+    /// Of those simulated: with the second replica outdated, during a resync, during an eviction, during a
+    /// map write.
     out: u64,
     half: u64,
     evicting: u64,
@@ -294,13 +295,14 @@ struct Replay {
     upto: u64,
 }
 
-/// The power is lost at each such moment, besides those that say more.
+/// Every this many points a power loss is simulated, in addition to those during an eviction or a map write.
 const STRIDE: u64 = 6;
 /// Writes that may have been begun after the last line of the ledger.
 const AHEAD: u64 = 4096;
 
 impl Replay {
-    /// The power goes now, with this perhaps on its way: any sectors of what is not durable survive.
+    /// Simulates a power loss, optionally with a write in flight. Any subset of the sectors that are not
+    /// durable survives.
     fn lose(&mut self, on_its_way: Option<(&[u8], u64)>) {
         let line = newest_line(&self.disk);
         if line.sequence == 0 {
@@ -339,7 +341,7 @@ impl Replay {
         }
     }
 
-    /// Notes what goes to the first copy's management area.
+    /// Classifies a write to the first replica's management area.
     fn see(&mut self, bytes: &[u8], offset: u64) {
         let meta = places()[0];
         if !(meta.offset..meta.offset + meta.size).contains(&offset) {
@@ -356,8 +358,7 @@ impl Replay {
     }
 }
 
-/// Takes the power before each flush, and while a block that is durable at once is being written: of what was
-/// not durable then, any sectors survive.
+/// Simulates a power loss before each flush, and during each FUA write.
 pub fn replay(log: &Path, seed: u64) {
     let last = places()[4];
     let mut it = Replay {

@@ -1,6 +1,5 @@
-//! A volume of two copies as a device of the kernel. Its peer is another process on this machine. Orders on
-//! standard input: `detach` takes the device away in order, if nobody uses it, and closes the volume; `cut`
-//! stands down.
+//! Serves a volume with two replicas as a block device. The peer is another process on this machine. Commands
+//! on standard input: `detach` removes an unused device cleanly and closes the volume; `cut` self-fences.
 
 use std::{io, net::SocketAddr, path::Path, thread};
 
@@ -17,7 +16,7 @@ pub fn run(way: &str, (meta, data): (&Path, &Path), epoch: u64) {
     let backend = match way {
         "ublk" => DeviceBackend::Ublk,
         "nbd" => DeviceBackend::Nbd,
-        other => panic!("{other} is no way to a device"),
+        other => panic!("{other} is not a device backend"),
     };
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
     runtime.block_on(async {
@@ -60,7 +59,7 @@ pub fn run(way: &str, (meta, data): (&Path, &Path), epoch: u64) {
                     Err(error) => println!("MARK {error}"),
                 },
                 "cut" => {
-                    // R34: first what waits for the volume fails, and then there is nothing to wait for.
+                    // R34: fail the pending requests first, so that the removal has nothing to wait for.
                     volume.fail_io();
                     device.cut().await;
                     return;

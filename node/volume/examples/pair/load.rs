@@ -1,4 +1,4 @@
-//! What is written, in an order that can be computed again, and where everything is.
+//! The reproducible write workload, and the layout of the test disk.
 
 use tasuki_core::mirror::geometry::{Geometry, REGION};
 use tasuki_storage::volume::{MANAGEMENT_FILE, Owner};
@@ -8,13 +8,13 @@ pub const BLOCK: u64 = 4096;
 pub const SECTOR: u64 = 512;
 /// Bytes of the volume: more regions than the activity log has slots.
 pub const VOLUME: u64 = 1280 * REGION;
-/// Writes under way at a time, at most. As many in a row are to different blocks.
+/// Maximum writes in flight. This many consecutive writes go to different blocks.
 pub const WINDOW: u64 = 16;
 /// Seeds from here on stay in a few regions.
 const NARROW: u64 = 1000;
 const LEDGER: u64 = 1 << 20;
 
-/// Where something is on the disk.
+/// An area of the test disk.
 #[derive(Clone, Copy, Debug)]
 pub struct Place {
     pub name: &'static str,
@@ -22,7 +22,7 @@ pub struct Place {
     pub size: u64,
 }
 
-/// The five places, without gaps.
+/// The five areas, without gaps.
 pub fn places() -> [Place; 5] {
     let mut offset = 0;
     [
@@ -53,23 +53,22 @@ pub fn owner(server: &str) -> Owner {
     Owner { lineage: "power".into(), volume: "data".into(), server: server.into() }
 }
 
-/// Which block a write is to; writes count from one. Some of them go to few blocks, again and again, the
-/// others to one region after the other, so that the activity log is full soon, and from then on a region has
-/// to leave for almost every write. With a seed of at least [`NARROW`] they are few, so that what a log names
-/// after a crash is compared in seconds.
+/// The block of a write; writes count from one. Some go to a few hot blocks. The others go to one region
+/// after another, so that the activity log soon fills, and almost every write evicts a region. A seed of at
+/// least [`NARROW`] uses few regions, so that the resync after a crash takes seconds.
 pub fn block_of(seed: u64, number: u64) -> u64 {
     let chance = mixed(seed ^ number.wrapping_mul(0x9e37_79b9_7f4a_7c15));
     let regions = if seed < NARROW { VOLUME / REGION } else { 16 };
     let windows = REGION / BLOCK / WINDOW;
     let window = match chance % 12 {
         0 => (chance >> 8) % 4,
-        // A few places in each region, so that they are met again.
+        // Few offsets per region, so that they are rewritten.
         _ => number % regions * windows + (chance >> 8) % if seed < NARROW { 4 } else { windows },
     };
     window * WINDOW + number % WINDOW
 }
 
-/// What a write writes. Each sector says which it is.
+/// The data of a write. Each sector identifies itself.
 pub fn content(block: u64, number: u64) -> Vec<u8> {
     let words = (0..BLOCK / 8).flat_map(|word| {
         let sector = word * 8 / SECTOR;
@@ -84,8 +83,7 @@ pub fn content(block: u64, number: u64) -> Vec<u8> {
     words.collect()
 }
 
-/// The numbers of the writes that a block's sectors are of; zero: never written. `None`: it is nothing that
-/// was ever written there.
+/// The write that each sector of a block came from: zero if it was never written, `None` if it is corrupt.
 pub fn numbers_of(bytes: &[u8], block: u64) -> Vec<Option<u64>> {
     let mut whole: Option<(u64, Vec<u8>)> = None;
     let sectors = (0..).zip(bytes.chunks(SECTOR as usize));
@@ -103,18 +101,18 @@ pub fn numbers_of(bytes: &[u8], block: u64) -> Vec<Option<u64>> {
     sectors.map(number).collect()
 }
 
-/// A line of the ledger, which stands for the registry: written durably after what it says has come about,
-/// or before it may, when the second copy is put out.
+/// An entry of the ledger, which acts as the registry. It is written durably after what it records, except
+/// that the second replica is recorded as outdated beforehand.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Line {
     pub sequence: u64,
     /// The writes up to this one were flushed.
     pub flushed: u64,
-    /// The second copy counts; zero: it is out.
+    /// 1 if the second replica is up to date, 0 if it is outdated.
     pub both: u64,
-    /// The writes up to this one were flushed when it counted last.
+    /// The last write that was flushed while it was up to date.
     pub both_flushed: u64,
-    /// The last write that was begun before it was put out.
+    /// The last write that started before it became outdated.
     pub last_to_both: u64,
 }
 

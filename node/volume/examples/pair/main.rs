@@ -1,21 +1,22 @@
-//! Two copies of one volume on devices whose power goes: in one process, joined in memory; or each on a machine
-//! of its own. `tests/vm` runs it in virtual machines, and its checks outside of them.
+//! Power-loss tests of two replicas of one volume, either in one process or on two machines. `tests/vm` runs
+//! it in virtual machines, and its checks outside them.
 //!
 //! ```text
-//!  pair write FOLDER SEED WRITES RULE writes through the data path to FOLDER/{meta1,data1,meta2,data2}, and
-//!                                     to FOLDER/ledger what was flushed; with all rules, or without one
-//!  pair check IMAGE SEED FLUSHED      looks at a disk that lost its power
-//!  pair replay LOG SEED               takes the power at each flush that dm-log-writes recorded
-//!  pair table                         where the five are on the disk, for dmsetup
+//!  pair write DIR SEED WRITES RULE    writes through the data path to DIR/{meta1,data1,meta2,data2}, and records
+//!                                     flushes in DIR/ledger; RULE is `all`, or a safety rule to disable
+//!  pair check IMAGE SEED FLUSHED      checks a disk after a power loss
+//!  pair replay LOG SEED               simulates a power loss at each flush that dm-log-writes recorded
+//!  pair table                         prints the five areas of the disk, for dmsetup
 //!
-//!  pair sizes                         of a management and a data area
-//!  pair server META DATA ME PEER ADDRESS PATIENCE RATE
-//!                                     one copy; orders come on standard input (`apart.rs`). Waits so many
-//!                                     seconds for the peer, copies so many bytes a second
-//!  pair device WAY META DATA EPOCH    the volume as a device, by way of ublk or nbd; with a peer (`device.rs`)
+//!  pair sizes                         prints the sizes of a management area and a data area
+//!  pair server META DATA ME PEER ADDRESS TIMEOUT RATE
+//!                                     runs one replica, with commands on standard input (`apart.rs`), a peer
+//!                                     timeout in seconds, and a resync rate in bytes per second
+//!  pair device BACKEND META DATA EPOCH
+//!                                     serves the volume through ublk or nbd, with a peer (`device.rs`)
 //!  pair compare SEED META1 DATA1 META2 DATA2 FIRST LAST …
-//!                                     the copies of kiki and lala are whole and equal, and have these writes
-//!  pair state META ME                 how a copy is
+//!                                     checks that both replicas are consistent and equal, and have these writes
+//!  pair state META ME                 prints a replica's state
 //! ```
 #![allow(clippy::unwrap_used)]
 

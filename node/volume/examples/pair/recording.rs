@@ -1,4 +1,4 @@
-//! What dm-log-writes recorded: every write in the order in which it could count, and every flush.
+//! Reads a dm-log-writes log: every write and flush, in the order in which they can reach the disk.
 
 use std::{
     fs::File,
@@ -19,11 +19,11 @@ const MARK: u64 = 8;
 pub struct Entry {
     pub offset: u64,
     pub bytes: Vec<u8>,
-    /// So many bytes are given up instead.
+    /// Bytes that are discarded, in place of a write.
     pub discards: u64,
-    /// What was finished before it is durable.
+    /// Earlier completed writes are durable.
     pub flush: bool,
-    /// The write itself is durable at once.
+    /// A FUA write.
     pub durable: bool,
 }
 

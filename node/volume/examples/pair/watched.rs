@@ -1,6 +1,5 @@
-//! What a load brings about in a management area: log blocks go round their ring, regions leave a log that is
-//! full, map pages are written. Told on the console, where a reset can be timed by it, and found again in a
-//! recording.
+//! Tracks writes to a management area: wrap-arounds of the activity log, evictions, and dirty map pages. They
+//! are printed on the console, so that a test can time a reset by them, and recognised in a recording.
 
 use std::{
     collections::BTreeSet,
@@ -12,7 +11,7 @@ use std::{
 use tasuki_core::mirror::geometry::LOG_SLOTS;
 use tasuki_storage::volume::Area;
 
-/// What regions leave a full log at a time, at most: so it is as good as full with so many fewer.
+/// The most regions evicted at a time. A log within this many of its capacity counts as full.
 const LEAVE: usize = LOG_SLOTS / 16;
 /// Blocks of the log's ring.
 const RING: u64 = 64;
@@ -22,7 +21,7 @@ const RING: u64 = 64;
 pub enum Block {
     /// A table of regions.
     Log {
-        /// So many that were in the one before are not in it, although it has some.
+        /// Regions evicted since the previous table.
         left: usize,
     },
     /// A page of a dirty map.
@@ -30,13 +29,13 @@ pub enum Block {
     Superblock,
 }
 
-/// What was written so far.
+/// Counts of what was written so far.
 #[derive(Clone, Debug, Default)]
 pub struct Course {
     table: BTreeSet<u32>,
     /// Log blocks.
     pub logs: u64,
-    /// Tables that regions had left when the one before was full.
+    /// Tables that evicted regions from a full log.
     pub evictions: u64,
     /// Map pages, and those that were written while the log was full.
     pub maps: u64,
@@ -44,17 +43,17 @@ pub struct Course {
 }
 
 impl Course {
-    /// The log has no room, or as good as none.
+    /// Whether the log is full or nearly so.
     pub fn is_full(&self) -> bool {
         self.table.len() + LEAVE >= LOG_SLOTS
     }
 
-    /// Times that the ring was written round.
+    /// Wrap-arounds of the ring.
     pub fn rounds(&self) -> u64 {
         self.logs / RING
     }
 
-    /// Notes a block. `None`: it is none of a management area.
+    /// Counts a block. `None` if it is not a management area's.
     pub fn saw(&mut self, bytes: &[u8]) -> Option<Block> {
         if bytes.get(..8)? != b"TASUKIMD" {
             return None;
@@ -82,7 +81,7 @@ impl Course {
     }
 }
 
-/// An area that tells of this on the console.
+/// An area that prints these events on the console.
 #[derive(Debug)]
 pub struct Watched {
     area: Arc<dyn Area>,
@@ -94,7 +93,7 @@ impl Watched {
         Self { area, course: Mutex::default() }
     }
 
-    /// Before the write, so that a reset comes upon it.
+    /// Called before the write, so that a reset can interrupt it.
     fn tell(&self, bytes: &[u8]) {
         let mut course = self.course.lock().unwrap();
         let (course, before) = &mut *course;

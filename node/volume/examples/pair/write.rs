@@ -1,4 +1,4 @@
-//! The load: writes and flushes through the data path of two copies.
+//! The workload: writes and flushes through the data path of two replicas.
 
 use std::{collections::BTreeSet, io::Write as _, net::SocketAddr, path::Path, sync::Arc, thread};
 
@@ -20,7 +20,7 @@ use crate::{
     watched::Watched,
 };
 
-/// Streams in memory, to whoever the reception knows.
+/// Dials in-memory streams to the given acceptor.
 pub struct Near(pub Arc<Reception>);
 
 #[async_trait]
@@ -37,15 +37,14 @@ impl Dialer for Near {
     }
 }
 
-/// Bytes that a resync copies in a second: so few that a reset comes amid it.
+/// The resync rate in bytes per second, low enough for a reset to interrupt it.
 const PACE: u64 = 1024 * 1024;
-/// Writes without the second copy: once the log is full, regions have to leave it meanwhile, and maps are
-/// written for that.
+/// Writes without the second replica. With a full log, they evict regions and so write dirty maps.
 const AWAY: u64 = 120;
-/// More than an epoch needs.
+/// More generations than one epoch needs.
 pub const GENERATIONS: u64 = 1_000_000;
 
-/// A copy, and what it says.
+/// A replica and its events.
 pub struct Opened {
     pub volume: Arc<Volume>,
     pub events: mpsc::UnboundedReceiver<VolumeEvent>,
@@ -67,7 +66,7 @@ pub fn open(
     Opened { volume, events }
 }
 
-/// Opens the first copy for writing under this epoch, and meets the second.
+/// Stores the epoch and generation on the first replica, and connects it to the second.
 pub async fn begin(first: &mut Opened, epoch: u64) {
     first.volume.store_epoch(Epoch(epoch)).await.unwrap();
     first.volume.store_step(Generation(epoch * GENERATIONS), &"kiki".into()).await.unwrap();
@@ -84,7 +83,7 @@ async fn meet(first: &mut Opened, epoch: u64) {
     }
 }
 
-/// The rule that is taken out.
+/// The safety rule to disable.
 pub fn without(rule: &str) -> Option<Planted> {
     let rules = [Planted::R29NoLog, Planted::R32OwnOnly];
     let planted = rules.into_iter().find(|known| format!("{known:?}") == rule);
@@ -98,7 +97,7 @@ pub fn run(folder: &Path, seed: u64, writes: u64, planted: Option<Planted>) {
         let area =
             |name: &str| -> Arc<dyn Area> { Arc::new(FileArea::data(&folder.join(name), None).unwrap()) };
         let reception = Arc::new(Reception::default());
-        // A recording is replayed at every moment, and needs no time for one.
+        // A replay covers every point, so its resync need not be slow.
         let ceiling = if writes == u64::MAX { PACE } else { 0 };
         let options = Options { planted, resync_floor: PACE, resync_ceiling: ceiling, ..Options::default() };
         let meta: Arc<dyn Area> = Arc::new(Watched::new(area("meta1")));
@@ -114,7 +113,7 @@ pub fn run(folder: &Path, seed: u64, writes: u64, planted: Option<Planted>) {
         load(first, ledger, seed, writes).await;
         println!("MARK written {writes}");
     });
-    // No end in order: the copies are left as a reset leaves them.
+    // No clean shutdown: the replicas are left as after a reset.
     std::process::exit(0);
 }
 
@@ -134,13 +133,13 @@ impl Ledger {
     }
 }
 
-/// How the second copy is.
+/// The state of the second replica.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Peer {
     In,
-    /// It comes back when so many more were written.
+    /// Outdated until the write with this number.
     Out(u64),
-    /// And whether something was copied already.
+    /// Resyncing, and whether anything has been copied yet.
     Syncing(bool),
 }
 
@@ -158,7 +157,7 @@ async fn load(mut first: Opened, mut ledger: Ledger, seed: u64, writes: u64) {
             answers.push(write(&door, seed, number).await);
         }
         next = end;
-        // It goes while they are under way, and comes back beside others.
+        // It leaves and returns while writes are in flight.
         peer = match peer {
             Peer::In if (chance >> 32).is_multiple_of(24) => {
                 generation += 1;
@@ -189,7 +188,7 @@ async fn load(mut first: Opened, mut ledger: Ledger, seed: u64, writes: u64) {
         if chance >> 16 & 3 != 0 {
             continue;
         }
-        // What is written beside a flush may be on the disks or not.
+        // Writes that are concurrent with a flush may or may not be durable.
         let flushed = next - 1;
         let (answer, done) = oneshot::channel();
         door.requests.send(Request::Flush { answer }).await.unwrap();
@@ -208,7 +207,8 @@ async fn load(mut first: Opened, mut ledger: Ledger, seed: u64, writes: u64) {
     }
 }
 
-/// The stream ends; it is committed that the second copy is out; only then writes are answered without it.
+/// Ends the stream, commits that the second replica is outdated, and only then acknowledges writes without
+/// it.
 async fn put_out(first: &mut Opened, ledger: &mut Ledger, generation: u64, last: u64) {
     let lala = ServerName::from("lala");
     first.volume.disconnect(&lala);
@@ -219,7 +219,7 @@ async fn put_out(first: &mut Opened, ledger: &mut Ledger, generation: u64, last:
     println!("MARK out");
 }
 
-/// What is copied already was marked at the target before.
+/// Whether the resync is under way, which implies that the target is marked inconsistent.
 fn is_copied(first: &Opened) -> bool {
     let progress = first.volume.view().peers.first().and_then(|peer| peer.progress);
     progress.is_some_and(|it| it.done > 0 && it.done < it.total)

@@ -1,11 +1,10 @@
-//! System calls that wait for a device which this very process serves.
+//! Runs system calls that wait for a device which this process itself serves.
 //!
-//! Mounting it does, unmounting, or writing out what the kernel keeps of it; and the kernel lets nobody out
-//! of such a call before the device has answered. A process that is killed meanwhile would never end: the
-//! thread in the call keeps the process's open files, among them the connection over which the device is
-//! served, so the kernel waits for a server that is gone. Therefore such a call is made by a thread with a
-//! table of open files of its own, in which that connection is not. When the others have ended, nobody has
-//! it, the kernel fails what waits for it, and the thread ends too.
+//! Mounting, unmounting and syncing wait uninterruptibly for the device. A process that is killed meanwhile
+//! would never exit: the blocked thread keeps the process's files open, including the connection that serves
+//! the device, so the kernel waits for a server that is gone. Such calls therefore run on a thread with its
+//! own file table, without that connection. When the other threads have exited, the connection closes, the
+//! kernel fails the pending I/O, and this thread exits too.
 
 use std::{
     fs, io,
@@ -21,11 +20,11 @@ use nix::{
 /// The name of the threads.
 pub const NAME: &str = "apart";
 
-/// Does work in a thread of its own and waits for it. Of the process's open files the thread has `keep`,
-/// under their numbers; what it opens, only it has. Blocks: not for a task of a runtime.
+/// Runs `work` on such a thread and waits for it. The thread has only the standard streams, and `keep` under
+/// the same numbers. Files that it opens are private to it. Blocks, so do not call it from an async task.
 ///
 /// # Errors
-/// When there is no such thread to be had; then nothing was done.
+/// If the thread cannot be set up. `work` has not run then.
 pub fn apart<T: Send + 'static>(
     keep: &[BorrowedFd<'_>],
     work: impl FnOnce() -> T + Send + 'static,
@@ -36,14 +35,14 @@ pub fn apart<T: Send + 'static>(
     thread.join().map_err(|_| io::Error::other("the thread that waits for the device has panicked"))?
 }
 
-/// A table of open files for this thread alone, with the standard ones and these.
+/// Unshares the file table, and closes all but the standard streams and `keep`.
 fn leave_files(keep: &[RawFd]) -> io::Result<()> {
     unshare(CloneFlags::CLONE_FILES)?;
     let numbers = |entry: io::Result<fs::DirEntry>| entry.ok()?.file_name().to_str()?.parse::<RawFd>().ok();
-    // Read to its end first: the folder is itself an open file.
+    // Collect first: the directory is itself an open file.
     let open: Vec<RawFd> = fs::read_dir("/proc/thread-self/fd")?.filter_map(numbers).collect();
     for descriptor in open.into_iter().filter(|number| *number > 2 && !keep.contains(number)) {
-        let _closed = close(descriptor); // the folder's own is closed already
+        let _closed = close(descriptor); // the directory's own is closed already
     }
     Ok(())
 }
@@ -76,7 +75,7 @@ mod tests {
             (open, text)
         })
         .unwrap();
-        // Three, the one that is kept, and the folder.
+        // The standard streams, the kept file, and the directory.
         assert!(open <= 5, "{open} files are open there");
         assert_eq!(read, "kept");
         left.write_all_at(b"still open", 0).unwrap();

@@ -1,20 +1,19 @@
-//! Telling the kernel that a thread is what disks wait for.
+//! Marks a thread as part of the kernel's writeback path.
 //!
-//! `unsafe` here is one `prctl`: no crate that we use has this one as a safe call.
+//! The `unsafe` here is one `prctl`, which none of our dependencies wraps.
 
 #![allow(unsafe_code)]
 
 /// From `linux/prctl.h`.
 const PR_SET_IO_FLUSHER: i32 = 57;
 
-/// This thread answers what the kernel writes back: when it needs memory, the kernel must not wait for
-/// that very writing (PR_SET_IO_FLUSHER, Linux 5.6). Needs CAP_SYS_RESOURCE; without it the thread works
-/// as any other, and a server whose memory is full of unwritten pages can stall.
+/// Sets `PR_SET_IO_FLUSHER` (Linux 5.6), so that this thread's allocations do not wait for the writeback that
+/// it serves. Needs CAP_SYS_RESOURCE. Without it, a server whose memory is full of dirty pages can stall.
 pub(crate) fn this_thread_writes_back() {
     // SAFETY: this option takes one number and touches no memory of ours.
     let told = unsafe { nix::libc::prctl(PR_SET_IO_FLUSHER, 1_u64, 0_u64, 0_u64, 0_u64) };
     if told != 0 {
         let error = std::io::Error::last_os_error();
-        tracing::debug!(%error, "the kernel was not told that this thread writes back");
+        tracing::debug!(%error, "cannot set PR_SET_IO_FLUSHER");
     }
 }

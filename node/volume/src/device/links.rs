@@ -1,5 +1,5 @@
-//! The names under which a device appears: `/dev/tasuki/NAME`, and the one that is configured. Both are
-//! symbolic links; what is not one of ours is never replaced.
+//! A device's symbolic links: `/dev/tasuki/NAME`, and the configured one. A file that is not one of our links
+//! is never replaced.
 
 use std::{
     fs, io,
@@ -19,7 +19,7 @@ pub(super) struct Links {
 }
 
 impl Links {
-    /// Whether both names are free or ours, before anything is made.
+    /// Checks that both names are free or ours, before anything is created.
     pub(super) fn check(&self) -> Result<(), DeviceError> {
         if let Ok(meta) = fs::symlink_metadata(&self.own)
             && !meta.is_symlink()
@@ -34,12 +34,12 @@ impl Links {
         }
     }
 
-    /// Points both to the node, each in one step.
+    /// Points both at the device node, each atomically.
     pub(super) fn point_to(&self, node: &Path) -> Result<(), DeviceError> {
         self.check()?;
         let failed = |path: &Path| {
             let path = path.to_owned();
-            move |why| DeviceError::Failed { what: format!("the link {}", path.display()), why }
+            move |why| DeviceError::Failed { what: format!("create the link {}", path.display()), why }
         };
         if let Some(folder) = self.own.parent() {
             fs::create_dir_all(folder).map_err(failed(folder))?;
@@ -78,7 +78,7 @@ fn replace(link: &Path, target: &Path) -> io::Result<()> {
 fn remove(link: &Path) {
     match fs::remove_file(link) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            tracing::warn!(link = %link.display(), %error, "a link stays");
+            tracing::warn!(link = %link.display(), %error, "cannot remove a device link");
         }
         _ => {}
     }

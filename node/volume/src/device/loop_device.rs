@@ -1,7 +1,7 @@
-//! Loop devices: taking a free one, and letting it go.
+//! Allocates and releases loop devices.
 //!
-//! `unsafe` here are the loop driver's ioctls, which no crate that we use has as safe calls. Each gets a
-//! pointer to a value of the kernel's own layout that outlives the call, or a number.
+//! The `unsafe` here is the loop driver's ioctls, which none of our dependencies wraps. Each takes a number,
+//! or a pointer to a value in the kernel's layout that outlives the call.
 
 #![allow(unsafe_code)]
 
@@ -23,9 +23,9 @@ use nix::{
 
 use super::{apart::apart, fuse::descriptor};
 
-/// A free device may be taken by somebody else between asking and taking.
+/// Another program may claim a free device between our query and our claim.
 const ATTEMPTS: usize = 32;
-/// Past the page cache of the file.
+/// Bypass the backing file's page cache.
 const DIRECT_IO: u32 = 16;
 
 nix::ioctl_write_ptr_bad!(configure, 0x4C0A, Config);
@@ -79,15 +79,14 @@ const NO_INFO: Info = Info {
     init: [0; 2],
 };
 
-/// The name by which a loop device of ours is known again (the kernel keeps 63 bytes of it).
+/// The name that identifies our loop device. The kernel keeps 63 bytes of it.
 pub(super) fn name_of(volume: &str) -> String {
     let mut name = format!("tasuki:{volume}");
     name.truncate((0..=63).rev().find(|at| name.is_char_boundary(*at)).unwrap_or(0));
     name
 }
 
-/// A container has a `/dev` of its own, in which the kernel makes no nodes: then the device is there, and
-/// only its name is not.
+/// Creates the device node if it is missing, as in a container's own `/dev`.
 fn make_node(node: &Path, number: i32) -> io::Result<()> {
     if node.exists() {
         return Ok(());
@@ -102,10 +101,9 @@ fn make_node(node: &Path, number: i32) -> io::Result<()> {
     }
 }
 
-/// A loop device that we do not hold open: when the last one who uses it closes it, the kernel writes out
-/// and forgets what it keeps of it, as of every disk. So whoever comes next finds what was written
-/// meanwhile by way of an export, and the export's clients what was written here. Nor do we hold the file
-/// below open: its release says that somebody else has detached the device.
+/// A loop device that we do not hold open. At its last close the kernel writes back and drops its cache, so
+/// users of the device and clients of an export see each other's writes. We do not hold the backing file open
+/// either: its release shows that another program has detached the device.
 #[derive(Debug)]
 pub(super) struct LoopDevice {
     node: PathBuf,
@@ -113,7 +111,7 @@ pub(super) struct LoopDevice {
 }
 
 impl LoopDevice {
-    /// Takes a free device for a file. `record` is told its node first.
+    /// Binds a free device to a file. `record` is called with its node first.
     pub(super) fn bind(
         file: &File,
         name: &str,
@@ -131,7 +129,7 @@ impl LoopDevice {
             record(&node)?;
             make_node(&node, number)?;
             let opened = open(&node)?;
-            // The driver asks the file to write out what it has, and its server is this process.
+            // The driver syncs the file, which this process serves.
             let (device, settings) = (opened.as_raw_fd(), config);
             let configured = apart(&[opened.as_fd(), file.as_fd()], move || {
                 // SAFETY: `settings` has the layout that the driver reads, and lives until the call
@@ -140,10 +138,10 @@ impl LoopDevice {
             })?;
             match configured {
                 Ok(_) => {
-                    // One request of the device is one request to the file. Only faster, never needed.
+                    // An optimisation only: one request to the device becomes one request to the file.
                     let queue = format!("/sys/block/loop{number}/queue/max_sectors_kb");
                     if let Err(error) = fs::write(queue, "1024") {
-                        tracing::debug!(%error, "the device keeps its own longest request");
+                        tracing::debug!(%error, "cannot set the device's maximum request size");
                     }
                     return Ok(Self { node, name: name.to_owned() });
                 }
@@ -151,21 +149,24 @@ impl LoopDevice {
                 Err(error) => return Err(error.into()),
             }
         }
-        Err(io::Error::new(io::ErrorKind::ResourceBusy, "every free loop device was taken by somebody else"))
+        Err(io::Error::new(
+            io::ErrorKind::ResourceBusy,
+            "every free loop device was claimed by another program",
+        ))
     }
 
     pub(super) fn node(&self) -> &Path {
         &self.node
     }
 
-    /// The file's size is the device's.
+    /// Makes the device adopt the file's current size.
     pub(super) fn read_size(&self) -> io::Result<()> {
         let (node, name) = (self.node.clone(), self.name.clone());
         apart(&[], move || {
             let device = open(&node)?;
-            // The driver asks the file below, and so the kernel learns its size.
+            // This makes the driver stat the backing file, which refreshes its size.
             if !has_name(&info(&device)?, &name) {
-                return Err(io::Error::new(io::ErrorKind::NotFound, "somebody else has detached it"));
+                return Err(io::Error::new(io::ErrorKind::NotFound, "another program has detached it"));
             }
             // SAFETY: takes nothing.
             unsafe { set_capacity(device.as_raw_fd()) }?;
@@ -173,20 +174,20 @@ impl LoopDevice {
         })?
     }
 
-    /// Writes out what is cached of the device, and detaches it; with its last user if there is one.
+    /// Syncs and detaches the device. If it is in use, it goes with its last user.
     pub(super) fn let_go(&self) -> io::Result<()> {
         let node = self.node.clone();
         let written = apart(&[], move || open(&node).and_then(|device| device.sync_all()))?;
         if let Err(error) = written {
-            tracing::warn!(device = %self.node.display(), %error, "what was cached of the device is lost");
+            tracing::warn!(device = %self.node.display(), %error, "cannot sync the device; its cached writes are lost");
         }
         self.clear()
     }
 
-    /// Detaches it; with its last user if there is one.
+    /// Detaches the device. If it is in use, it goes with its last user.
     pub(super) fn clear(&self) -> io::Result<()> {
         let (node, name) = (self.node.clone(), self.name.clone());
-        // The driver asks the file below what it is.
+        // The driver stats the backing file.
         apart(&[], move || detach_named(&node, &name).map(drop))?
     }
 }
@@ -210,18 +211,18 @@ fn has_name(info: &Info, name: &str) -> bool {
 fn detach(device: &File) -> io::Result<()> {
     // SAFETY: takes nothing.
     match unsafe { clear(device.as_raw_fd()) } {
-        // Somebody else has detached it.
+        // It is detached already.
         Ok(_) | Err(Errno::ENXIO) => Ok(()),
         Err(error) => Err(error.into()),
     }
 }
 
-/// Detaches a device that an earlier process of ours has left, if it still is ours. Whether it was.
+/// Detaches a device that an earlier process left, if it is still ours. Returns whether it was.
 pub(super) fn detach_left(node: &Path, volume: &str) -> io::Result<bool> {
     detach_named(node, &name_of(volume))
 }
 
-/// Detaches a device, if it has this name: somebody else may have detached it, and another one taken it.
+/// Detaches a device only if it has this name: it may have been detached and reused.
 fn detach_named(node: &Path, name: &str) -> io::Result<bool> {
     let device = match OpenOptions::new().read(true).custom_flags(libc::O_NONBLOCK).open(node) {
         Ok(device) => device,
@@ -232,8 +233,8 @@ fn detach_named(node: &Path, name: &str) -> io::Result<bool> {
         Ok(info) if has_name(&info, name) => {}
         // Nothing is attached, or something else.
         Ok(_) | Err(Errno::ENXIO) => return Ok(false),
-        // The kernel asks the file below, whose server is gone: this is what a killed process of ours
-        // leaves, and a device without a server is of no use to anybody else either.
+        // The backing file's server is gone. A killed process of ours leaves that, and such a device is
+        // useless to any other program too.
         Err(Errno::ENOTCONN | Errno::ECONNABORTED) => {}
         Err(error) => return Err(error.into()),
     }

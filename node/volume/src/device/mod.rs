@@ -1,20 +1,20 @@
-//! Block devices: a volume as `/dev/tasuki/NAME`.
+//! Presents a volume as the block device `/dev/tasuki/NAME`.
 //!
-//! | module | what |
+//! | module | purpose |
 //! |---|---|
-//! | [`fuse`] | a file over FUSE under a loop device: on every kernel since 5.8 |
-//! | `nbd_kernel` | the kernel's NBD client: a device that waits for the next process of ours |
-//! | `ublk` | the kernel's user-space block driver: a device that waits for the next process of ours |
-//! | `loop_device` | taking a loop device, and letting it go |
-//! | `links` | the names of a device |
-//! | `record` | what is written down before a device is made |
-//! | [`users`] | who uses a device |
-//! | [`apart`] | calls that wait for a device, so that a killed process ends all the same |
+//! | [`fuse`] | a loop device over a FUSE file: on every kernel since 5.8 |
+//! | `nbd_kernel` | the kernel's NBD client: the device survives a restart of this process |
+//! | `ublk` | the kernel's user-space block driver: the device survives a restart of this process |
+//! | `loop_device` | allocating and releasing loop devices |
+//! | `links` | a device's symbolic links |
+//! | `record` | the record that is written before a device is created |
+//! | [`users`] | finding the users of a device |
+//! | [`apart`] | calls that wait for a device, without keeping a killed process from exiting |
 //! | `name_space` | the same for a killed container |
-//! | [`probe`] | which ways this kernel has |
+//! | [`probe`] | which backends this kernel has |
 //!
-//! A device is served by tasks of the runtime that it is attached on. What stands behind it must be
-//! answering already, since the kernel reads from a device as soon as it is there.
+//! A device is served by tasks of the runtime that attaches it. The volume must be serving requests already,
+//! because the kernel reads a device as soon as it appears.
 
 pub mod apart;
 pub mod error;
@@ -52,30 +52,28 @@ use crate::block::Door;
 
 /// Where devices appear.
 pub const FOLDER: &str = "/dev/tasuki";
-/// Programs that look at every device (udev's, for one) have one open for a moment: only who has it open
-/// for longer uses it.
+/// udev and others open every device briefly. Only a program that holds it open for longer counts as a user.
 const A_MOMENT: Duration = Duration::from_secs(2);
-/// How often that is looked at.
+/// Interval of checks for users.
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
 
-/// What to attach, and how.
+/// The device to attach.
 #[derive(Clone, Debug)]
 pub struct Order {
-    /// The volume.
+    /// The volume's name.
     pub name: String,
-    /// The way; the best that the kernel has when not given.
+    /// By default, the best backend that the kernel has.
     pub backend: Option<DeviceBackend>,
-    /// What is behind it.
     pub door: Door,
     /// The configured name besides `/dev/tasuki/NAME`.
     pub link: Option<PathBuf>,
-    /// Where names appear: [`FOLDER`].
+    /// The directory for the link: [`FOLDER`].
     pub folder: PathBuf,
-    /// Where records are kept; emptied by a boot.
+    /// The runtime directory, for records.
     pub run: PathBuf,
 }
 
-/// A block device. Dropping it cuts it off: what waits for it fails.
+/// A block device. Dropping it stops serving it, and pending I/O fails.
 #[derive(Debug)]
 pub struct Device {
     record: Record,
@@ -91,11 +89,10 @@ enum Made {
 }
 
 impl Device {
-    /// Makes a device. On the thread that moves the volume's bytes, requests change no thread.
+    /// Creates a device. Call it on the volume's I/O thread, so that requests never change threads.
     ///
     /// # Errors
-    /// When the kernel has no way to one, a name is taken by something else, or a call fails. Nothing is
-    /// left then.
+    /// If the kernel has no backend, a name is taken, or a system call fails. Nothing is left behind.
     pub async fn attach(order: Order) -> Result<Self, DeviceError> {
         let ways = choose(order.backend)?;
         let links = Links { own: order.folder.join(&order.name), configured: order.link.clone() };
@@ -117,7 +114,7 @@ impl Device {
 
     async fn make(record: Record, door: Door, run: PathBuf) -> Result<Self, DeviceError> {
         let failed =
-            |why| DeviceError::Failed { what: format!("a device by way of {}", word(record.backend)), why };
+            |why| DeviceError::Failed { what: format!("create the {} device", word(record.backend)), why };
         name_space::outlives_connections().map_err(failed)?;
         let (plan, folder) = (record.clone(), run.clone());
         let write = move |node: &Path| Record { node: node.to_owned(), ..plan.clone() }.write(&folder);
@@ -153,35 +150,31 @@ impl Device {
         &self.record.links.own
     }
 
-    /// What that points to.
+    /// The kernel's device node, which [`Self::path`] points to.
     #[must_use]
     pub fn node(&self) -> &Path {
         &self.record.node
     }
 
-    /// How it came about.
     #[must_use]
     pub fn backend(&self) -> DeviceBackend {
         self.record.backend
     }
 
-    /// The volume has another size, and so the device.
+    /// Resizes the device to match the volume.
     ///
     /// # Errors
-    /// When the kernel refuses that.
+    /// If the kernel refuses.
     pub async fn resize(&self, size: u64) -> Result<(), DeviceError> {
         let done = match &self.made {
             Made::File(device) => device.resize(size).await,
             Made::Nbd(device) => device.resize(size).await,
             Made::Ublk(device) => device.resize(size).await,
         };
-        done.map_err(|why| DeviceError::Failed {
-            what: format!("another size of {}", self.node().display()),
-            why,
-        })
+        done.map_err(|why| DeviceError::Failed { what: format!("resize {}", self.node().display()), why })
     }
 
-    /// Waits until it is gone without being asked to; why.
+    /// Waits until the device disappears unexpectedly, and returns the error message.
     pub async fn lost(&self) -> String {
         let why = match &self.made {
             Made::File(device) => device.gone().await,
@@ -191,12 +184,12 @@ impl Device {
         format!("TSK-1839: the device {} went away: {why}", self.node().display())
     }
 
-    /// Takes it away in order: what the kernel keeps of it is written out first.
+    /// Syncs and removes the device.
     ///
     /// # Errors
-    /// [`DeviceError::InUse`] with who uses it; then it goes on as before.
+    /// [`DeviceError::InUse`] with its users. The device then keeps working.
     pub async fn detach(&mut self) -> Result<(), DeviceError> {
-        let failed = |why| DeviceError::Failed { what: "the end of a device".to_owned(), why };
+        let failed = |why| DeviceError::Failed { what: "remove the device".to_owned(), why };
         let users = self.users().await.map_err(failed)?;
         if !users.is_empty() {
             return Err(DeviceError::InUse { node: self.node().to_owned(), users });
@@ -214,8 +207,8 @@ impl Device {
         Ok(())
     }
 
-    /// Takes it away at once, whoever uses it: what waits for it, and what comes, fails. Does not wait
-    /// for the volume.
+    /// Removes the device at once, even if it is in use. Pending and later I/O fails. Does not wait for the
+    /// volume.
     pub async fn cut(&mut self) {
         let done = match &mut self.made {
             Made::File(device) => device.cut().await,
@@ -223,7 +216,7 @@ impl Device {
             Made::Ublk(device) => device.cut().await,
         };
         if let Err(error) = done {
-            tracing::warn!(device = %self.node().display(), %error, "a device is cut off, but its node stays");
+            tracing::warn!(device = %self.node().display(), %error, "a device is no longer served, but cannot be removed");
         }
         self.forget();
     }
@@ -233,7 +226,7 @@ impl Device {
         self.record.remove(&self.run);
     }
 
-    /// Who still uses it after a moment.
+    /// The device's users, after a grace period for brief opens.
     async fn users(&self) -> io::Result<Vec<String>> {
         let end = Instant::now() + A_MOMENT;
         loop {
@@ -243,7 +236,7 @@ impl Device {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
                 users => users?,
             };
-            // A mount does not go by itself.
+            // Only an open descriptor may go away by itself.
             let lasting = users.iter().any(|user| !user.starts_with("open in"));
             if users.is_empty() || lasting || Instant::now() >= end {
                 return Ok(users);
@@ -253,7 +246,7 @@ impl Device {
     }
 }
 
-/// The way that is wished, if it seems to be there; else all that do, the best first.
+/// The configured backend if it seems available, or without one all that do, best first.
 fn choose(wished: Option<DeviceBackend>) -> Result<Vec<DeviceBackend>, DeviceError> {
     let (mut ways, mut why) = (Vec::new(), Vec::new());
     for way in probe::probe().iter().filter(|way| wished.is_none_or(|wished| wished == way.backend)) {
@@ -265,8 +258,7 @@ fn choose(wished: Option<DeviceBackend>) -> Result<Vec<DeviceBackend>, DeviceErr
     if ways.is_empty() { Err(DeviceError::Unsupported(why.join("; "))) } else { Ok(ways) }
 }
 
-/// What a kernel has may still be refused to this process: by a container, or by a setting of the machine.
-/// Then the next way is tried.
+/// Tries each backend in turn: a container or a setting may deny this process one that the kernel has.
 async fn first_that_works<T>(
     ways: &[DeviceBackend],
     make: impl Fn(DeviceBackend) -> BoxFuture<'static, Result<T, DeviceError>>,
@@ -276,29 +268,27 @@ async fn first_that_works<T>(
         match make(*way).await {
             Err(DeviceError::Failed { what, why }) => {
                 if ways.len() > 1 {
-                    tracing::warn!(what, %why, "not made; the next way is tried");
+                    tracing::warn!(what, %why, "device backend failed; trying the next one");
                 }
                 first = first.or(Some(DeviceError::Failed { what, why }));
             }
             done => return done,
         }
     }
-    Err(first.unwrap_or_else(|| DeviceError::Unsupported("there is no way".to_owned())))
+    Err(first.unwrap_or_else(|| DeviceError::Unsupported("no backend is available".to_owned())))
 }
 
 /// A device that an earlier process has left.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Left {
-    /// The volume.
     pub name: String,
-    /// Its device.
     pub node: PathBuf,
-    /// Who still uses it: it cannot be served again, and goes with its last user.
+    /// Its remaining users. It cannot be served again, and disappears with the last of them.
     pub users: Vec<String>,
 }
 
-/// Removes what an earlier process left behind, as far as `of` says yes to its volume. Blocks; what it
-/// returns was there.
+/// Removes the devices that an earlier process left, for the volumes that `of` selects, and returns those
+/// that existed. Blocks.
 #[must_use]
 pub fn clean_up_left(run: &Path, of: impl Fn(&str) -> bool) -> Vec<Left> {
     let mut left = Vec::new();
@@ -317,9 +307,9 @@ pub fn clean_up_left(run: &Path, of: impl Fn(&str) -> bool) -> Vec<Left> {
                     left.push(Left { name: record.name, node: record.node, users });
                 }
             }
-            // The record stays: the next one tries again.
+            // Keep the record, so that the next process retries.
             Err(error) => {
-                tracing::warn!(volume = %record.name, device = %record.node.display(), %error, "a device that was left stays");
+                tracing::warn!(volume = %record.name, device = %record.node.display(), %error, "cannot remove a leftover device");
             }
         }
     }

@@ -1,17 +1,15 @@
-//! The process's mount name space, kept a little longer than the process's other open files.
+//! Keeps the process's mount namespace alive slightly longer than its other open files.
 //!
-//! A container that is killed ends with its last task: that one drops the mount name space, and thereby
-//! unmounts every file system in it. Unmounting writes out what is unwritten. If that task is also the last
-//! one of the process that serves the device below, this never ends: the kernel closes a dying task's files
-//! *later* than it seems. `exit_files` only lists them (`task_work`), and what the name space unmounts is
-//! put on the same list, which is worked off from its newest entry. So the unmount comes first; it waits for
-//! our connection to the device to be answered or closed, and the closing waits behind it.
+//! The last task of a killed container drops the mount namespace, which unmounts and syncs every file system
+//! in it. If that task belongs to the process that serves the device below, this deadlocks, because the
+//! kernel closes a dying task's files late. `exit_files` only queues them (`task_work`), the unmounts join
+//! the same queue, and the newest entry runs first. So the unmount waits for our connection to the device,
+//! whose close waits behind it.
 //!
-//! Therefore the process has a descriptor of its name space, which is thus not dropped before that
-//! descriptor is closed; and this one lies in a message that nobody reads, in a socket of ours. The kernel
-//! closes what is in a message only when it has closed the socket: by then it has listed it anew, behind
-//! everything that was listed before. The connection is closed, what waits for the device fails, and then
-//! the file systems are unmounted. This holds in whatever order the list is worked off.
+//! The process therefore holds a descriptor of its namespace, inside an unread message on one of its own
+//! sockets. The kernel releases such a descriptor only after it has closed the socket, and queues that behind
+//! all earlier entries. So the connection closes, pending I/O fails, and only then are the file systems
+//! unmounted, in whatever order the queue runs.
 
 use std::{
     fs::File,
@@ -26,7 +24,7 @@ use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, sendmsg}
 /// The socket with the message, from the first device on for as long as the process lives.
 static KEPT: Mutex<Option<UnixStream>> = Mutex::new(None);
 
-/// Sees to it that the mount name space outlives this process's connections to its devices.
+/// Ensures that the mount namespace outlives this process's connections to its devices.
 pub(super) fn outlives_connections() -> io::Result<()> {
     let mut kept = KEPT.lock().unwrap_or_else(PoisonError::into_inner);
     if kept.is_none() {
@@ -35,7 +33,7 @@ pub(super) fn outlives_connections() -> io::Result<()> {
     Ok(())
 }
 
-/// A socket with an unread message in which this file is.
+/// A socket with an unread message that holds `file`.
 fn in_a_message(file: &File) -> io::Result<UnixStream> {
     let (sender, receiver) = UnixStream::pair()?;
     let files = [file.as_fd()];

@@ -1,4 +1,4 @@
-//! Which ways to a block device this kernel has.
+//! Detects which block device backends this kernel has.
 
 use std::{fs, io, path::Path};
 
@@ -6,19 +6,17 @@ use tasuki_core::config::DeviceBackend;
 
 use super::{fuse::open_kernel, ublk};
 
-/// One way, and whether it is there.
+/// A backend, and whether it is available.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Support {
-    /// Which.
     pub backend: DeviceBackend,
-    /// Why not, in words for operators; `None`: it is there.
+    /// Why it is unavailable, for operators; `None` if it is available.
     pub missing: Option<String>,
-    /// A device made this way waits for the next process of ours when this one dies, instead of failing
-    /// (R34).
+    /// Its devices wait for the next process when this one dies, instead of failing (R34).
     pub outlives_process: bool,
 }
 
-/// All ways, the best first. Makes nothing and loads nothing: a device may still be refused.
+/// All backends, best first. Creates and loads nothing, so creating a device may still fail.
 #[must_use]
 pub fn probe() -> Vec<Support> {
     let of = |backend, missing| Support { backend, missing, outlives_process: outlives_process(backend) };
@@ -29,7 +27,7 @@ pub fn probe() -> Vec<Support> {
     ]
 }
 
-/// Whether a device made this way waits for the next process of ours when this one dies (R34).
+/// Whether this backend's devices wait for the next process when this one dies (R34).
 #[must_use]
 pub fn outlives_process(backend: DeviceBackend) -> bool {
     match backend {
@@ -44,13 +42,13 @@ fn ublk() -> Result<(), String> {
     let release = fs::read_to_string("/proc/sys/kernel/osrelease").map_err(|error| error.to_string())?;
     if version(&release).is_none_or(|version| version < (6, 5)) {
         return Err(format!(
-            "its driver is from Linux {}, and Linux 6.5 is the first that can",
+            "its driver is from Linux {}, but Linux 6.5 or later is required",
             release.trim()
         ));
     }
     ublk::can_ask().map_err(|error| {
         format!(
-            "it is asked by io_uring, which is refused here ({error}): see `sysctl kernel.io_uring_disabled`"
+            "it needs io_uring, which is not permitted here ({error}): see `sysctl kernel.io_uring_disabled`"
         )
     })
 }
@@ -62,7 +60,7 @@ fn version(release: &str) -> Option<(u32, u32)> {
 }
 
 fn nbd() -> Result<(), String> {
-    // Netlink can make devices whose nodes are not there yet; the driver must be.
+    // Netlink can create missing devices, so only the driver must be loaded.
     there("/sys/module/nbd", "`modprobe nbd`")
 }
 
@@ -71,7 +69,7 @@ fn file() -> Result<(), String> {
     match open_kernel() {
         Ok(_) => Ok(()),
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            Err("/dev/fuse is missing: `modprobe fuse` may bring it".to_owned())
+            Err("/dev/fuse is missing: try `modprobe fuse`".to_owned())
         }
         Err(error) => Err(format!("/dev/fuse cannot be opened: {error}")),
     }
@@ -81,7 +79,7 @@ fn there(path: &str, remedy: &str) -> Result<(), String> {
     match fs::metadata(Path::new(path)) {
         Ok(_) => Ok(()),
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            Err(format!("{path} is missing: {remedy} may bring it"))
+            Err(format!("{path} is missing: try {remedy}"))
         }
         Err(error) => Err(format!("{path}: {error}")),
     }

@@ -1,4 +1,4 @@
-//! What a process writes down before it makes a device, so that the next one knows what was left.
+//! The record that is written before a device is created, so that the next process can find a leftover one.
 
 use std::{
     fs, io,
@@ -14,11 +14,9 @@ use super::links::Links;
 pub(super) struct Record {
     /// The volume.
     pub(super) name: String,
-    /// How it came about.
     pub(super) backend: DeviceBackend,
     /// The block device; empty before one was chosen.
     pub(super) node: PathBuf,
-    /// Its names.
     pub(super) links: Links,
 }
 
@@ -31,8 +29,8 @@ fn file(run: &Path, name: &str) -> PathBuf {
 }
 
 impl Record {
-    /// Writes it, in one step. The run folder does not outlive a boot, and neither do devices: nothing
-    /// is synced.
+    /// Writes it atomically. Nothing is synced, since neither the runtime directory nor devices survive a
+    /// reboot.
     pub(super) fn write(&self, run: &Path) -> io::Result<()> {
         fs::create_dir_all(folder(run))?;
         let configured = self.links.configured.as_deref().unwrap_or(Path::new(""));
@@ -64,7 +62,6 @@ impl Record {
         Some(Self { name: name.to_owned(), backend, node, links: Links { own, configured } })
     }
 
-    /// All of them.
     pub(super) fn all(run: &Path) -> Vec<Self> {
         let names = fs::read_dir(folder(run)).into_iter().flatten().flatten();
         let mut all: Vec<Self> = names
@@ -77,18 +74,17 @@ impl Record {
         all
     }
 
-    /// The device is gone.
     pub(super) fn remove(&self, run: &Path) {
         match fs::remove_file(file(run, &self.name)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                tracing::warn!(volume = %self.name, %error, "a record of a device stays");
+                tracing::warn!(volume = %self.name, %error, "cannot remove a device record");
             }
             _ => {}
         }
     }
 }
 
-/// As it is configured.
+/// The backend's name in the configuration.
 pub(super) fn word(backend: DeviceBackend) -> &'static str {
     match backend {
         DeviceBackend::Ublk => "ublk",

@@ -1,4 +1,4 @@
-//! Who uses a block device: for messages, and so that none is taken away under its user.
+//! Finds the users of a block device, for messages and so that a device in use is not removed.
 
 use std::{
     fs::{self, OpenOptions},
@@ -9,11 +9,11 @@ use std::{
 
 use nix::libc;
 
-/// Everybody who uses it, in words: mounts in every name space, devices on top of it, swap, programs
-/// that have it open (not this one). Empty: nobody. Reads `/proc` and `/sys`.
+/// Describes each user: mounts in any namespace, stacked devices, swap, and other processes that have it
+/// open. Reads `/proc` and `/sys`.
 ///
 /// # Errors
-/// When the device itself cannot be looked at.
+/// If the device cannot be examined.
 pub fn who_uses(node: &Path) -> io::Result<Vec<String>> {
     let meta = fs::metadata(node)?;
     let (major, minor) = (libc::major(meta.rdev()), libc::minor(meta.rdev()));
@@ -24,7 +24,7 @@ pub fn who_uses(node: &Path) -> io::Result<Vec<String>> {
         if !id.bytes().all(|byte| byte.is_ascii_digit()) {
             continue;
         }
-        // A process may end while it is looked at.
+        // A process may exit during the scan.
         for mount in mounts(&process.path(), major, minor, node) {
             let text = format!("mounted at {mount}");
             if !users.contains(&text) {
@@ -45,7 +45,7 @@ pub fn who_uses(node: &Path) -> io::Result<Vec<String>> {
         users.push("swap".to_owned());
     }
     if users.is_empty() && claimed(node)? {
-        users.push("claimed by somebody who is not seen from here".to_owned());
+        users.push("held exclusively by a user that is not visible from here".to_owned());
     }
     Ok(users)
 }
@@ -56,7 +56,7 @@ fn mounts(process: &Path, major: u32, minor: u32, node: &Path) -> Vec<String> {
     let table = fs::read_to_string(process.join("mountinfo")).unwrap_or_default();
     let here = |line: &str| {
         let words: Vec<&str> = line.split(' ').collect();
-        // Some file systems have a number of their own: their source tells. It follows the dash.
+        // Some file systems have their own device number, so also compare the source, after the dash.
         let dash = words.iter().position(|word| *word == "-")?;
         let ours = words.get(2) == Some(&number.as_str()) || words.get(dash + 2) == Some(&&*source);
         ours.then(|| words.get(4).copied().unwrap_or_default().replace("\\040", " "))
@@ -64,7 +64,7 @@ fn mounts(process: &Path, major: u32, minor: u32, node: &Path) -> Vec<String> {
     table.lines().filter_map(here).collect()
 }
 
-/// Only what is below `/dev` is looked at: other files can be on servers that do not answer.
+/// Only stats files under `/dev`: others may be on unresponsive servers.
 fn has_open(process: &Path, rdev: u64) -> bool {
     fs::read_dir(process.join("fd")).into_iter().flatten().flatten().any(|descriptor| {
         fs::read_link(descriptor.path()).is_ok_and(|target| target.starts_with("/dev"))
@@ -73,7 +73,7 @@ fn has_open(process: &Path, rdev: u64) -> bool {
     })
 }
 
-/// Mounts, devices on top and swap claim a device; who does later is told apart here.
+/// Whether a mount, a stacked device or swap holds it exclusively, which fails an `O_EXCL` open.
 fn claimed(node: &Path) -> io::Result<bool> {
     match OpenOptions::new().read(true).custom_flags(libc::O_EXCL).open(node) {
         Ok(_) => Ok(false),

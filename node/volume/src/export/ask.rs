@@ -1,33 +1,28 @@
-//! One request to a door, as a call. What the door's other side drops without an answer has failed.
+//! Sends one request to a volume and awaits the reply. A request that is dropped unanswered has failed.
 
 use bytes::Bytes;
 use tokio::sync::oneshot;
 
 use crate::block::{BlockError, Door, Request};
 
-/// A request without the place for its answer.
+/// A request without its reply channel.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Ask {
-    /// Read.
     Read { offset: u64, length: u32 },
-    /// Write.
     Write { offset: u64, data: Bytes, durable: bool },
-    /// Flush.
     Flush,
-    /// Trim.
     Trim { offset: u64, length: u64, durable: bool },
-    /// Make zeroes.
     Zero { offset: u64, length: u64, may_trim: bool, durable: bool },
 }
 
-/// Waits for room at the door, and for the answer. Without bytes for all but reads.
+/// Waits for queue space, then for the reply. Only reads return bytes.
 pub(crate) async fn ask(door: &Door, what: Ask) -> Result<Bytes, BlockError> {
     match what {
         Ask::Read { offset, length } => {
             let (answer, answered) = oneshot::channel();
             send(door, Request::Read { offset, length, answer }).await?;
             let data = answered.await.map_err(|_| BlockError::Closing)??;
-            // A reader that got less than it asked for would take what follows for its data.
+            // After a short read, the client would take the following bytes for its data.
             if data.len() == length as usize { Ok(data) } else { Err(BlockError::Io) }
         }
         Ask::Write { offset, data, durable } => {

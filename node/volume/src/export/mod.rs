@@ -1,16 +1,16 @@
-//! NBD exports: any program that speaks NBD reaches a volume over a unix socket, or over TCP with TLS.
+//! NBD exports: any NBD client can reach a volume over a Unix socket, or over TCP with TLS.
 //!
-//! | module | what |
+//! | module | purpose |
 //! |---|---|
-//! | [`wire`] | the numbers of the protocol, and its fixed parts as values |
-//! | [`negotiate`] | the options: which export, structured replies, TLS |
-//! | [`transmit`] | commands and their answers, in any order |
-//! | [`server`] | listening, connections, ending in order |
-//! | `ask` | one request to a door, as a call |
+//! | [`wire`] | protocol constants and headers |
+//! | [`negotiate`] | the handshake: export name, structured replies, TLS |
+//! | [`transmit`] | commands and their replies, in any order |
+//! | [`server`] | listening, connections, clean shutdown |
+//! | `ask` | one request to a volume, as a call |
 //!
-//! Everything runs as tasks of the runtime that it is started on: on a thread that also moves the
-//! volume's bytes, a request changes no thread on its way. Allocation maps (`base:allocation`) are
-//! absent on purpose: a volume knows nothing about what its file system has freed.
+//! Everything runs as tasks of the runtime that starts it, so on the volume's I/O thread a request never
+//! changes threads. Allocation maps (`base:allocation`) are omitted on purpose: a volume does not know what
+//! its file system has freed.
 
 pub(crate) mod ask;
 pub mod negotiate;

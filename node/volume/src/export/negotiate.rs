@@ -1,4 +1,4 @@
-//! The options before the first command: which export, structured replies, TLS (fixed newstyle).
+//! The NBD handshake (fixed newstyle): export name, structured replies, TLS.
 
 use std::io;
 
@@ -10,18 +10,18 @@ use super::wire::{self, info, option, reply, transmission};
 /// TLS on this connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tls {
-    /// There is none (a unix socket).
+    /// Not offered (a Unix socket).
     Absent,
-    /// Nothing is told before it stands.
+    /// Required before anything is disclosed.
     Demanded,
-    /// It stands.
+    /// Established.
     Stands,
 }
 
-/// What is exported, as the options tell it.
+/// The export, as the handshake describes it.
 #[derive(Clone, Debug)]
 pub struct Told {
-    /// Its name; the empty name means it too.
+    /// Its name. The empty name selects it too.
     pub name: String,
     /// Size in bytes.
     pub size: u64,
@@ -29,7 +29,7 @@ pub struct Told {
     pub block: u32,
 }
 
-/// How negotiating ended.
+/// The outcome of option negotiation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
     /// Commands follow.
@@ -43,10 +43,10 @@ pub enum Outcome {
     Ended,
 }
 
-/// The server's first words, and the client's flags: whether it wants no zeroes.
+/// Sends the greeting and reads the client's flags. Returns whether it set `NO_ZEROES`.
 ///
 /// # Errors
-/// When the connection breaks, or the client does not speak this handshake.
+/// If the connection breaks, or the client does not support this handshake.
 pub async fn greet<S: AsyncRead + AsyncWrite + Unpin>(
     stream: &mut S,
     buffer: &mut BytesMut,
@@ -66,10 +66,10 @@ pub async fn greet<S: AsyncRead + AsyncWrite + Unpin>(
     Ok(flags & u32::from(wire::NO_ZEROES) != 0)
 }
 
-/// Answers options until commands follow, or TLS, or nothing. What was read beyond is left in `buffer`.
+/// Answers options until transmission, TLS or an abort. Surplus bytes stay in `buffer`.
 ///
 /// # Errors
-/// When the connection breaks, or what came cannot be an option.
+/// If the connection breaks, or an option is malformed.
 pub async fn negotiate<S: AsyncRead + AsyncWrite + Unpin>(
     stream: &mut S,
     buffer: &mut BytesMut,
@@ -84,7 +84,7 @@ pub async fn negotiate<S: AsyncRead + AsyncWrite + Unpin>(
         let which = buffer.get_u32();
         let length = buffer.get_u32();
         if magic != wire::OPTION_MAGIC || length > wire::LONGEST_OPTION {
-            return Err(broken("what came is no option"));
+            return Err(broken("malformed NBD option"));
         }
         fill(stream, buffer, length as usize).await?;
         let body = buffer.split_to(length as usize).freeze();
@@ -95,15 +95,15 @@ pub async fn negotiate<S: AsyncRead + AsyncWrite + Unpin>(
         match outcome {
             None => {}
             Some(Outcome::StartTls) if !buffer.is_empty() => {
-                // What was sent in the clear must not count as said under TLS.
-                return Err(broken("more came in the clear after TLS was asked for"));
+                // Plain text must not be treated as if it had come through TLS.
+                return Err(broken("unencrypted data followed STARTTLS"));
             }
             Some(outcome) => return Ok(outcome),
         }
     }
 }
 
-/// The answer to one option; the outcome where it ends the options.
+/// Answers one option. Returns the outcome if it ends the negotiation.
 pub fn answer(
     which: u32,
     body: Bytes,
@@ -114,11 +114,11 @@ pub fn answer(
     out: &mut BytesMut,
 ) -> Option<Outcome> {
     if tls == Tls::Demanded && !matches!(which, option::START_TLS | option::ABORT) {
-        // The old way of choosing an export has no answer for errors.
+        // `EXPORT_NAME` has no error reply.
         if which == option::EXPORT_NAME {
             return Some(Outcome::Ended);
         }
-        say(out, which, reply::TLS_REQUIRED, b"this export is for TLS only");
+        say(out, which, reply::TLS_REQUIRED, b"this export requires TLS");
         return None;
     }
     match which {
@@ -138,9 +138,9 @@ pub fn answer(
             return Some(Outcome::Ended);
         }
         option::START_TLS => match tls {
-            _ if !body.is_empty() => say(out, which, reply::INVALID, b"TLS is asked for without a body"),
-            Tls::Absent => say(out, which, reply::POLICY, b"there is no TLS here"),
-            Tls::Stands => say(out, which, reply::INVALID, b"TLS stands already"),
+            _ if !body.is_empty() => say(out, which, reply::INVALID, b"STARTTLS takes no data"),
+            Tls::Absent => say(out, which, reply::POLICY, b"TLS is not offered on this socket"),
+            Tls::Stands => say(out, which, reply::INVALID, b"TLS is already established"),
             Tls::Demanded => {
                 say(out, which, reply::ACK, b"");
                 return Some(Outcome::StartTls);
@@ -166,7 +166,7 @@ pub fn answer(
     None
 }
 
-/// `INFO` and `GO`: name, and a list of what is wanted. Size and blocks are always told.
+/// `INFO` and `GO`: a name, and a list of requested information. Size and block sizes are always sent.
 fn inform(which: u32, mut body: Bytes, told: &Told, structured: bool, out: &mut BytesMut) -> Option<Outcome> {
     let name =
         body.try_get_u32().ok().map(|length| length as usize).filter(|length| *length <= body.remaining());
@@ -176,7 +176,7 @@ fn inform(which: u32, mut body: Bytes, told: &Told, structured: bool, out: &mut 
     };
     let wanted = body.try_get_u16().map(usize::from);
     if wanted.map(|wanted| wanted * 2) != Ok(body.remaining()) {
-        say(out, which, reply::INVALID, b"the list of what is wanted has another length");
+        say(out, which, reply::INVALID, b"wrong length of the information requests");
         return None;
     }
     if !means(told, &name) {

@@ -1,5 +1,5 @@
-//! Listening for NBD clients of one volume: on a unix socket that only root can use, or over TCP, where
-//! nothing is told before TLS stands.
+//! Accepts NBD clients of one volume: on a Unix socket that only root can use, or over TCP, where nothing is
+//! disclosed before TLS is established.
 
 use std::{
     collections::VecDeque,
@@ -25,16 +25,16 @@ use super::{
 };
 use crate::block::Door;
 
-/// Who has not said what it wants by then is let go.
+/// Timeout of option negotiation.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// More connections than these wait.
+/// Maximum connections served. Further ones wait.
 const CONNECTIONS: usize = 128;
-/// Over TCP, so many may be on their way to TLS: anybody can connect. The oldest goes when there are more.
+/// Maximum unauthenticated TCP connections. Beyond that, the oldest is dropped.
 const STRANGERS: usize = 32;
-/// How long that way may take.
+/// Timeout from accepting a TCP connection to establishing TLS.
 const TO_TLS: Duration = Duration::from_secs(10);
 
-/// What is exported.
+/// A volume to export.
 #[derive(Clone, Debug)]
 pub struct Offer {
     name: String,
@@ -42,20 +42,21 @@ pub struct Offer {
 }
 
 impl Offer {
-    /// This volume under its name. Clients that name none get it too.
+    /// Clients that name no export get this volume too.
     #[must_use]
     pub fn new(name: &str, door: Door) -> Self {
         Self { name: name.to_owned(), door }
     }
 
-    /// What clients are told of it, and the way to it.
+    /// Its description for clients, and its handle.
     fn told(self) -> (Told, Door) {
         let Self { name, door } = self;
         (Told { name, size: door.size.get(), block: door.block }, door)
     }
 }
 
-/// A listening export. Dropping it cuts all connections; [`Export::close`] answers first.
+/// A listening export. Dropping it aborts all connections, whereas [`Export::close`] completes pending
+/// requests.
 #[derive(Debug)]
 pub struct Export {
     task: JoinHandle<()>,
@@ -65,13 +66,12 @@ pub struct Export {
 }
 
 impl Export {
-    /// Listens at a unix socket that only root may use. What an earlier process left there is replaced.
-    /// Runs on the runtime that this is called on.
+    /// Listens on a Unix socket that only root may use, replacing a stale one. Runs on the current runtime.
     ///
     /// # Errors
-    /// When the socket cannot be made.
+    /// If the socket cannot be created.
     pub fn unix(path: &Path, offer: Offer) -> io::Result<Self> {
-        // Made under another name: nobody can connect before the mode is set.
+        // Bound under another name, so that no client connects before the mode is set.
         let new = path.with_extension("new");
         for old in [&new, path] {
             match fs::remove_file(old) {
@@ -87,10 +87,10 @@ impl Export {
         Ok(Self { task, closing, socket: Some(path.to_owned()), address: None })
     }
 
-    /// Listens over TCP. Clients must begin TLS as `tls` demands (it asks for their certificate).
+    /// Listens on TCP. Clients must start TLS under `tls`, which requires their certificate.
     ///
     /// # Errors
-    /// When the address cannot be bound.
+    /// If the address cannot be bound.
     pub async fn tcp(at: SocketAddr, offer: Offer, tls: Arc<ServerConfig>) -> io::Result<Self> {
         let listener = TcpListener::bind(at).await?;
         let address = listener.local_addr()?;
@@ -99,24 +99,24 @@ impl Export {
         Ok(Self { task, closing, socket: None, address: Some(address) })
     }
 
-    /// Where it listens, over TCP.
+    /// The TCP address, if any.
     #[must_use]
     pub fn address(&self) -> Option<SocketAddr> {
         self.address
     }
 
-    /// The socket.
+    /// The Unix socket's path, if any.
     #[must_use]
     pub fn socket(&self) -> Option<&Path> {
         self.socket.as_deref()
     }
 
-    /// Lets nobody in any more, answers what is under way, and ends. A volume that does not answer makes
-    /// this wait: whoever cannot wait drops the export instead.
+    /// Stops accepting, completes the requests in flight, and returns. This waits for an unresponsive volume;
+    /// drop the export to avoid that.
     pub async fn close(mut self) {
         self.closing.send_replace(true);
         if let Err(error) = (&mut self.task).await {
-            tracing::debug!(%error, "an export's task was ended");
+            tracing::debug!(%error, "an export's task was aborted");
         }
     }
 }
@@ -125,7 +125,7 @@ impl Drop for Export {
     fn drop(&mut self) {
         self.task.abort();
         if let Some(socket) = self.socket.take() {
-            // It may be gone with its folder.
+            // It may be gone with its directory.
             let _gone_already = fs::remove_file(socket);
         }
     }
@@ -143,7 +143,7 @@ impl Connections {
         Self { running: JoinSet::new(), room: Arc::new(Semaphore::new(CONNECTIONS)), closing }
     }
 
-    /// Room for one more; `None` when the export closes.
+    /// A permit for one more connection; `None` when the export closes.
     async fn room(&mut self) -> Option<OwnedSemaphorePermit> {
         tokio::select! {
             biased;
@@ -156,7 +156,7 @@ impl Connections {
         while self.running.try_join_next().is_some() {}
         self.running.spawn(async move {
             if let Err(error) = serving.await {
-                tracing::debug!(%error, "an NBD client was cut off");
+                tracing::debug!(%error, "an NBD client was disconnected");
             }
         });
     }
@@ -188,7 +188,7 @@ async fn accept_tcp(
     mut closing: watch::Receiver<bool>,
 ) {
     let mut connections = Connections::new(closing.clone());
-    // Dropped, one tells its connection that its place is needed.
+    // Dropping a sender evicts its unauthenticated connection.
     let mut strangers: VecDeque<oneshot::Sender<()>> = VecDeque::new();
     loop {
         tokio::select! {
@@ -196,7 +196,7 @@ async fn accept_tcp(
             accepted = listener.accept() => match accepted {
                 Ok((stream, _)) => {
                     if let Err(error) = stream.set_nodelay(true) {
-                        tracing::debug!(%error, "an NBD client's connection stays slow");
+                        tracing::debug!(%error, "cannot set TCP_NODELAY for an NBD client");
                     }
                     strangers.retain(|stranger| !stranger.is_closed());
                     if strangers.len() >= STRANGERS {
@@ -218,13 +218,13 @@ async fn accept_tcp(
     connections.all_over().await;
 }
 
-/// Without descriptors every accept fails at once: the loop must not take the whole thread.
+/// Pauses, because accept fails at once while descriptors are exhausted, and the loop would spin.
 async fn refused(error: &io::Error) {
     tracing::warn!(%error, "an NBD client could not be accepted");
     tokio::time::sleep(Duration::from_millis(100)).await;
 }
 
-/// One client at the unix socket, from the first word to the last.
+/// Serves one client on the Unix socket.
 async fn local(
     mut stream: UnixStream,
     offer: Offer,
@@ -243,7 +243,7 @@ async fn local(
     }
 }
 
-/// One client over TCP. Until TLS stands it is a stranger, and gone when `gone` says so.
+/// Serves one TCP client. Until TLS is established, `gone` evicts it.
 async fn remote(
     mut stream: TcpStream,
     offer: Offer,
@@ -278,7 +278,7 @@ async fn remote(
     }
 }
 
-/// Not longer than `limit`, and not when the export closes.
+/// Runs `work` until `limit`, or until the export closes.
 async fn patiently<T>(
     work: impl Future<Output = io::Result<T>>,
     limit: Duration,

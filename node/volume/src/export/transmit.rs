@@ -1,8 +1,8 @@
-//! Commands of one connection, and their answers in whatever order they come.
+//! The transmission phase of one NBD connection. Replies are sent in completion order.
 //!
-//! One loop reads commands; each becomes a task that waits for the door; one task writes answers, many
-//! in one call where many are there. What a connection may have under way is bounded in bytes: a client
-//! that sends and does not read is not read from any more.
+//! One loop reads commands, each command becomes a task that waits for the volume, and one task writes the
+//! replies in batches. The bytes in flight are bounded, so a client that does not read its replies is no
+//! longer read from (backpressure).
 
 use std::{
     io::{self, IoSlice},
@@ -23,32 +23,31 @@ use super::{
 };
 use crate::block::Door;
 
-/// What is counted as under way, in units of 4 KiB: 64 MiB. A command without data counts as one unit.
+/// Maximum in flight, in units of 4 KiB: 64 MiB. A command without data counts as one unit.
 const UNITS: usize = 16 * 1024;
 /// Bytes of a unit.
 const UNIT: usize = 4096;
-/// How much is read in one call, at most, where no data are waited for.
+/// Read-ahead size for commands.
 const READ_AHEAD: usize = 64 * 1024;
-/// How many answers go out in one call.
+/// Maximum replies per write.
 const TOGETHER: usize = 64;
 
-/// An answer on its way out.
+/// A queued reply.
 struct Reply {
-    /// Its fixed part.
+    /// The header.
     head: [u8; 28],
-    /// How much of that.
+    /// Bytes of `head` in use.
     used: usize,
-    /// Its data.
     data: Bytes,
-    /// Given back when it is written: memory is bounded also when the client does not read.
+    /// Released once it is written, which bounds memory if the client does not read.
     _units: Option<OwnedSemaphorePermit>,
 }
 
-/// Answers commands until the client ends, the stream breaks, or `closing` becomes true; then what is
-/// under way is answered first. `buffer` is what was read already.
+/// Serves commands until the client disconnects, the stream breaks, or `closing` becomes true. Requests in
+/// flight are completed first. `buffer` holds bytes that were read already.
 ///
 /// # Errors
-/// When the stream breaks or is out of step.
+/// If the stream breaks or loses its framing.
 pub async fn transmit<S>(
     stream: S,
     buffer: BytesMut,
@@ -61,17 +60,17 @@ where
 {
     let (read, write) = tokio::io::split(stream);
     let (replies, outgoing) = mpsc::unbounded_channel();
-    // Dropping the set ends the tasks: nothing of a connection outlives it.
+    // Dropping the set aborts the tasks, so none outlives the connection.
     let mut tasks = JoinSet::new();
     tasks.spawn(write_replies(write, outgoing));
     let gone = replies.clone();
     tokio::select! {
         ended = read_commands(read, buffer, &door, structured, closing, replies, &mut tasks) => ended,
-        // Who cannot write to the client need not read from it.
+        // The writer has ended, so stop reading.
         () = gone.closed() => Ok(()),
     }?;
     drop(gone);
-    // The tasks hold the senders of answers: when the last is done, the writer ends.
+    // The tasks hold the reply senders. The writer ends after the last of them.
     while let Some(done) = tasks.join_next().await {
         if done.is_ok_and(|stays| !stays) {
             break;
@@ -86,7 +85,7 @@ pub(super) async fn closed(closing: &mut watch::Receiver<bool>) {
     let _gone = closing.wait_for(|closing| *closing).await;
 }
 
-/// Reads commands and begins them. Returns when no more will come.
+/// Reads and dispatches commands, until no more will come.
 async fn read_commands<R: AsyncRead + Unpin>(
     mut stream: R,
     mut buffer: BytesMut,
@@ -99,8 +98,8 @@ async fn read_commands<R: AsyncRead + Unpin>(
     let units = Arc::new(Semaphore::new(UNITS));
     loop {
         while tasks.try_join_next().is_some() {}
-        // Data of writes are cut out of this: a new one only when it is used up, so that a short write
-        // does not keep a long buffer of its own.
+        // Write data is split off this buffer. Allocate a new one only when it is used up, so that a short
+        // write does not pin a long buffer of its own.
         if buffer.capacity() - buffer.len() < UNIT {
             buffer.reserve(READ_AHEAD);
         }
@@ -147,7 +146,7 @@ async fn read_commands<R: AsyncRead + Unpin>(
     }
 }
 
-/// The next command; `None` when the client has gone between two.
+/// The next command; `None` at EOF between commands.
 async fn header<R: AsyncRead + Unpin>(stream: &mut R, buffer: &mut BytesMut) -> io::Result<Option<Header>> {
     while buffer.len() < REQUEST_BYTES {
         if stream.read_buf(buffer).await? == 0 {
@@ -156,11 +155,11 @@ async fn header<R: AsyncRead + Unpin>(stream: &mut R, buffer: &mut BytesMut) -> 
     }
     let mut bytes = [0; REQUEST_BYTES];
     buffer.copy_to_slice(&mut bytes);
-    Header::read(&bytes).map(Some).ok_or_else(|| broken("what came is no command"))
+    Header::read(&bytes).map(Some).ok_or_else(|| broken("malformed NBD command"))
 }
 
-/// The data of a write. Short ones come out of what was read ahead; of long ones only the beginning is
-/// copied, the rest is read into its place.
+/// Reads a write's data. Short data comes from the read-ahead buffer. Of long data only the start is copied,
+/// and the rest is read in place.
 async fn data<R: AsyncRead + Unpin>(
     stream: &mut R,
     buffer: &mut BytesMut,
@@ -182,7 +181,7 @@ async fn data<R: AsyncRead + Unpin>(
     Ok(data.freeze())
 }
 
-/// What a command asks of the volume; else the error to answer, with 0 for what is done already.
+/// The request for the volume, or else the error to reply with: 0 for a no-op.
 fn translate(header: &Header, data: Bytes, size: u64, structured: bool) -> Result<Ask, u32> {
     let Header { flags, offset, length, .. } = *header;
     let durable = flags & command::FLAG_FUA != 0;
@@ -219,7 +218,7 @@ fn translate(header: &Header, data: Bytes, size: u64, structured: bool) -> Resul
     }
 }
 
-/// The answer as it goes out: in chunks only for reads, where the client has asked for that.
+/// Encodes a reply, which is structured only for reads, if the client negotiated that.
 fn reply(
     header: &Header,
     structured: bool,
@@ -258,7 +257,7 @@ fn reply(
     Reply { head, used, data, _units: Some(units) }
 }
 
-/// Writes answers until nobody can send any more. `false`: the client is gone.
+/// Writes replies until all senders are dropped. Returns `false` if the client is gone.
 async fn write_replies<W: AsyncWrite + Unpin>(
     mut stream: W,
     mut outgoing: mpsc::UnboundedReceiver<Reply>,

@@ -1,5 +1,5 @@
-//! The numbers of the NBD protocol, and its fixed parts as values. Everything on the wire is
-//! big-endian. Source: the protocol description of the NetworkBlockDevice project.
+//! Constants and headers of the NBD protocol, all big-endian. Source: the protocol description of the
+//! NetworkBlockDevice project.
 
 use crate::block::BlockError;
 
@@ -32,15 +32,12 @@ pub const NO_ZEROES: u16 = 2;
 pub mod option {
     /// Choose an export the old way.
     pub const EXPORT_NAME: u32 = 1;
-    /// End.
     pub const ABORT: u32 = 2;
-    /// Name the exports.
     pub const LIST: u32 = 3;
-    /// Go on under TLS.
     pub const START_TLS: u32 = 5;
-    /// Tell about an export.
+    /// Describe an export.
     pub const INFO: u32 = 6;
-    /// Tell, and begin.
+    /// Describe an export, and start transmission.
     pub const GO: u32 = 7;
     /// Reads are answered in chunks.
     pub const STRUCTURED_REPLY: u32 = 8;
@@ -48,17 +45,16 @@ pub mod option {
 
 /// Answers to options.
 pub mod reply {
-    /// Done.
     pub const ACK: u32 = 1;
     /// An export's name.
     pub const SERVER: u32 = 2;
-    /// Something about an export.
+    /// Information about an export.
     pub const INFO: u32 = 3;
     /// The option is not known.
     pub const UNSUPPORTED: u32 = (1 << 31) + 1;
-    /// The server does not want that.
+    /// Refused by the server's policy.
     pub const POLICY: u32 = (1 << 31) + 2;
-    /// The option's body makes no sense.
+    /// Malformed option.
     pub const INVALID: u32 = (1 << 31) + 3;
     /// Only under TLS.
     pub const TLS_REQUIRED: u32 = (1 << 31) + 5;
@@ -76,39 +72,30 @@ pub mod info {
     pub const BLOCK_SIZE: u16 = 3;
 }
 
-/// What an export can do.
+/// Transmission flags.
 pub mod transmission {
-    /// There are flags.
     pub const HAS_FLAGS: u16 = 1;
-    /// FLUSH.
     pub const FLUSH: u16 = 1 << 2;
-    /// Single writes that are flushed.
     pub const FUA: u16 = 1 << 3;
-    /// TRIM.
     pub const TRIM: u16 = 1 << 5;
-    /// WRITE_ZEROES.
     pub const WRITE_ZEROES: u16 = 1 << 6;
     /// Reads in one chunk (they always are).
     pub const DONT_FRAGMENT: u16 = 1 << 7;
     /// A flush on one connection covers what was answered on any.
     pub const MULTI_CONNECTION: u16 = 1 << 8;
-    /// What every export of ours can do.
+    /// The flags of all our exports.
     pub const OURS: u16 = HAS_FLAGS | FLUSH | FUA | TRIM | WRITE_ZEROES | MULTI_CONNECTION;
 }
 
 /// Commands.
 pub mod command {
-    /// Read.
     pub const READ: u16 = 0;
     /// Write; the data follow.
     pub const WRITE: u16 = 1;
-    /// End, without an answer.
+    /// Has no reply.
     pub const DISCONNECT: u16 = 2;
-    /// Flush.
     pub const FLUSH: u16 = 3;
-    /// Trim.
     pub const TRIM: u16 = 4;
-    /// Make zeroes.
     pub const WRITE_ZEROES: u16 = 6;
     /// Flag: flushed before it is answered.
     pub const FLAG_FUA: u16 = 1;
@@ -132,15 +119,15 @@ pub mod chunk {
 pub mod error {
     /// The disk failed.
     pub const IO: u32 = 5;
-    /// A command that makes no sense.
+    /// An invalid command.
     pub const INVALID: u32 = 22;
     /// A write beyond the end, or no space.
     pub const NO_SPACE: u32 = 28;
-    /// The server is ending.
+    /// The server is shutting down.
     pub const SHUTDOWN: u32 = 108;
 }
 
-/// The number of a failed request.
+/// The NBD error number of a failed request.
 #[must_use]
 pub fn error_number(error: BlockError) -> u32 {
     match error {
@@ -154,20 +141,18 @@ pub fn error_number(error: BlockError) -> u32 {
 /// A command without its data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Header {
-    /// Flags.
     pub flags: u16,
-    /// Which.
     pub command: u16,
-    /// Comes back in the answer.
+    /// Echoed in the reply.
     pub cookie: u64,
-    /// Where, in bytes.
+    /// In bytes.
     pub offset: u64,
-    /// How much, in bytes.
+    /// In bytes.
     pub length: u32,
 }
 
 impl Header {
-    /// Reads one; `None` when it does not begin as a command does: the stream is out of step.
+    /// `None` if the magic is wrong, which means that the stream has lost its framing.
     #[must_use]
     pub fn read(bytes: &[u8; REQUEST_BYTES]) -> Option<Self> {
         let word = |at: usize| u32::from_be_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]]);

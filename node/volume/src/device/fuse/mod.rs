@@ -1,8 +1,7 @@
-//! A file over FUSE under a loop device: a block device on every kernel since 5.8.
+//! The `loop` backend: a loop device over a FUSE file. Works on every kernel since 5.8.
 //!
-//! The file is a mount of its own that is attached nowhere, and the loop device does direct I/O on it. After a
-//! kill reads and writes of the device fail; the next process removes it, once a file system that is still
-//! mounted there is unmounted.
+//! The file is a detached mount, and the loop device does direct I/O on it. If this process is killed, I/O on
+//! the device fails. The next process removes the device once any file system on it is unmounted.
 
 mod mount;
 mod protocol;
@@ -28,10 +27,10 @@ use self::server::{OneFile, Stage, serve};
 use super::loop_device::{self, LoopDevice};
 use crate::block::Door;
 
-/// How long the kernel may take to let go of a device that nobody uses.
+/// How long the kernel may take to release an unused device.
 const LETTING_GO: Duration = Duration::from_secs(10);
 
-/// A loop device over a file over FUSE.
+/// A loop device over a FUSE file.
 #[derive(Debug)]
 pub(super) struct FileDevice {
     device: Option<Arc<LoopDevice>>,
@@ -42,7 +41,7 @@ pub(super) struct FileDevice {
 }
 
 impl FileDevice {
-    /// Makes both. `record` is called with the node before it is taken.
+    /// Creates both. `record` is called with the device node before it is claimed.
     pub(super) async fn attach(
         door: Door,
         name: &str,
@@ -51,7 +50,7 @@ impl FileDevice {
         let kernel = open_kernel()?;
         let mount = mount::mount(kernel.as_fd())?;
         let file = Arc::new(OneFile::of(door.size.clone()));
-        // A device has the blocks of what is below: a file system that was made there finds them again.
+        // Use the backing disk's block size, so that a file system created there still fits.
         let block = door.block.clamp(512, 4096).next_power_of_two();
         let (told, stage) = watch::channel(Stage::Serving);
         let server = tokio::spawn(serve(kernel, door, file.clone(), told));
@@ -77,25 +76,25 @@ impl FileDevice {
         &self.node
     }
 
-    /// Why it is not there any more; waits for that.
+    /// Waits until the device is gone, and returns the reason.
     pub(super) async fn gone(&self) -> String {
         let mut stage = self.stage.clone();
         match stage.wait_for(|stage| *stage != Stage::Serving).await.as_deref() {
             Ok(Stage::Ended(why)) => why.clone(),
-            Ok(_) => format!("{} was detached by somebody else", self.node.display()),
-            Err(_) => "its server was ended".to_owned(),
+            Ok(_) => format!("{} was detached by another program", self.node.display()),
+            Err(_) => "the task that served it has stopped".to_owned(),
         }
     }
 
-    /// The file has another size, and so the device.
+    /// Resizes the file, and with it the device.
     pub(super) async fn resize(&self, size: u64) -> io::Result<()> {
         self.file.size.set(size);
         let Some(device) = self.device.clone() else { return Ok(()) };
         spawn_blocking(move || device.read_size()).await.map_err(io::Error::other)?
     }
 
-    /// Writes out what the kernel keeps, and lets go. `Ok(false)`: somebody has it open again meanwhile;
-    /// it goes with its last user, and this may be called again to wait for that.
+    /// Syncs and detaches. `Ok(false)` means that it was opened again meanwhile: it disappears with its last
+    /// user, and another call waits for that.
     pub(super) async fn detach(&mut self) -> io::Result<bool> {
         if let Some(device) = self.device.take() {
             spawn_blocking(move || device.let_go()).await.map_err(io::Error::other)??;
@@ -105,10 +104,10 @@ impl FileDevice {
         Ok(tokio::time::timeout(LETTING_GO, released).await.is_ok())
     }
 
-    /// Ends the file first: whatever waits for it fails.
+    /// Stops serving the file first, so that pending I/O fails.
     pub(super) async fn cut(&mut self) -> io::Result<()> {
         self.server.abort();
-        // It was aborted: how it ended is no news.
+        // It was aborted, so its result does not matter.
         let _ended = (&mut self.server).await;
         let Some(device) = self.device.take() else { return Ok(()) };
         spawn_blocking(move || device.clear()).await.map_err(io::Error::other)?
@@ -121,7 +120,7 @@ impl Drop for FileDevice {
     }
 }
 
-/// For the loop device: it takes the file by its descriptor.
+/// The descriptor as the loop driver takes it.
 pub(super) fn descriptor(file: &File) -> u32 {
     u32::try_from(file.as_raw_fd()).unwrap_or(u32::MAX)
 }

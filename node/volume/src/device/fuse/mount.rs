@@ -1,6 +1,5 @@
-//! A mount that is nowhere: made with the mount calls of Linux 5.2 and never attached to a folder. No
-//! program can see it, no name space can hold a copy of it, and it is gone with its last descriptor,
-//! also after a kill.
+//! A detached FUSE mount, made with the mount API of Linux 5.2. No program can see it, no namespace can hold
+//! a copy, and it disappears with its last descriptor, even after a kill.
 
 use std::{
     fs::{File, OpenOptions},
@@ -17,14 +16,14 @@ use rustix::{
 
 use super::protocol::LONGEST;
 
-/// The kernel's end of FUSE, for a server that waits with epoll.
+/// Opens `/dev/fuse`, non-blocking.
 pub(crate) fn open_kernel() -> io::Result<OwnedFd> {
     let flags = OFlags::RDWR | OFlags::CLOEXEC | OFlags::NONBLOCK;
     Ok(rustix::fs::open("/dev/fuse", flags, Mode::empty())?)
 }
 
-/// Mounts a file system whose root is one file. Does not wait for its server: the kernel's end can only
-/// be waited on once this is done.
+/// Mounts a file system whose root is one file. Does not wait for its server: `/dev/fuse` can be polled only
+/// after this.
 pub(super) fn mount(kernel: BorrowedFd<'_>) -> io::Result<OwnedFd> {
     let context = fsopen("fuse", FsOpenFlags::FSOPEN_CLOEXEC)?;
     let descriptor = kernel.as_raw_fd().to_string();
@@ -51,10 +50,10 @@ pub(super) fn mount(kernel: BorrowedFd<'_>) -> io::Result<OwnedFd> {
 pub(super) fn open_file(mount: BorrowedFd<'_>) -> io::Result<File> {
     let path = format!("/proc/self/fd/{}", mount.as_raw_fd());
     let open = || OpenOptions::new().read(true).write(true).open(&path);
-    // Kernels before 5.16 ask at every close until they are told that there is no such question.
+    // Kernels before 5.16 send FLUSH at every close, until it is answered as unsupported.
     drop(open()?);
     let file = open()?;
-    // Asks for the size, which the kernel does not know before.
+    // Makes the kernel fetch the size.
     file.metadata()?;
     Ok(file)
 }

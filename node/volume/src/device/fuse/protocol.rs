@@ -1,5 +1,5 @@
-//! The few words of the FUSE protocol that one file needs. Everything is in the machine's byte order.
-//! Source: the kernel's `include/uapi/linux/fuse.h`, version 7.31 and what later ones kept.
+//! The part of the FUSE protocol that a single file needs, in native byte order. Source: the kernel's
+//! `include/uapi/linux/fuse.h`, version 7.31 and what later ones kept.
 
 /// Bytes before every request.
 pub(super) const IN_HEADER: usize = 40;
@@ -7,46 +7,53 @@ pub(super) const IN_HEADER: usize = 40;
 pub(super) const WRITE_HEADER: usize = 40;
 /// The longest read or write, in bytes.
 pub(super) const LONGEST: usize = 1024 * 1024;
-/// Reads and writes that the kernel may have under way at once.
+/// Maximum reads and writes in flight.
 const UNDER_WAY: u16 = 128;
 
-/// What the kernel asks.
+/// A request from the kernel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Asked {
-    /// The first word: the kernel's version and what it can do.
-    Init { major: u32, minor: u32, flags: u32 },
-    /// How large the file is, and so on.
+    /// The kernel's version and capabilities.
+    Init {
+        major: u32,
+        minor: u32,
+        flags: u32,
+    },
+    /// GETATTR or SETATTR.
     Attributes,
-    /// Open it.
     Open,
-    /// Read.
-    Read { offset: u64, length: u32 },
-    /// Write so much of what follows.
-    Write { offset: u64, length: u32 },
-    /// Bring it to the disks.
+    Read {
+        offset: u64,
+        length: u32,
+    },
+    /// The data follows the header.
+    Write {
+        offset: u64,
+        length: u32,
+    },
+    /// FSYNC.
     Sync,
-    /// Give space up, or make zeroes.
-    Allocate { offset: u64, length: u64, mode: u32 },
-    /// How large the file system is.
+    /// FALLOCATE: punch a hole, or write zeroes.
+    Allocate {
+        offset: u64,
+        length: u64,
+        mode: u32,
+    },
+    /// STATFS.
     FileSystem,
-    /// Nobody has it open any more.
     Release,
-    /// The file system goes away.
     Destroy,
-    /// Nobody waits for an answer.
+    /// A request that takes no reply.
     Nothing,
-    /// Something that one file does not need; the kernel does not ask again.
+    /// Answered with `ENOSYS`, after which the kernel does not send it again.
     Unknown,
 }
 
-/// Punch a hole.
 pub(super) const PUNCH_HOLE: u32 = 0x02;
-/// Make zeroes, and keep the space.
 pub(super) const ZERO_RANGE: u32 = 0x10;
-/// The size stays.
 pub(super) const KEEP_SIZE: u32 = 0x01;
 
-/// A request's number, and what it asks. `None`: it is shorter than it says.
+/// Parses a request into its id and content. `None` if it is truncated.
 pub(super) fn read(bytes: &[u8]) -> Option<(u64, Asked)> {
     let word = |at: usize| Some(u32::from_ne_bytes(bytes.get(at..at + 4)?.try_into().ok()?));
     let long = |at: usize| Some(u64::from_ne_bytes(bytes.get(at..at + 8)?.try_into().ok()?));
@@ -77,7 +84,7 @@ pub(super) fn read(bytes: &[u8]) -> Option<(u64, Asked)> {
     Some((long(8)?, asked))
 }
 
-/// The head of an answer with so many bytes behind it; `error` is zero or a number of errno.
+/// The header of a reply with `behind` bytes of body. `error` is zero or an errno.
 pub(super) fn head(number: u64, error: i32, behind: usize) -> [u8; 16] {
     let mut bytes = [0; 16];
     bytes[0..4].copy_from_slice(&(16 + behind as u32).to_ne_bytes());
@@ -86,8 +93,7 @@ pub(super) fn head(number: u64, error: i32, behind: usize) -> [u8; 16] {
     bytes
 }
 
-/// What we say to `Init`: 7.31, and of what the kernel offers the parts that reads and writes of many
-/// pages side by side need.
+/// The reply to `Init`: version 7.31, and the offered flags that large concurrent I/O needs.
 pub(super) fn init(offered: u32) -> Vec<u8> {
     const ASYNC_READ: u32 = 1;
     const BIG_WRITES: u32 = 1 << 5;
@@ -107,10 +113,10 @@ pub(super) fn init(offered: u32) -> Vec<u8> {
     out
 }
 
-/// The file: a regular one of this size, only root's.
+/// The attributes of a regular file of this size, with mode 0600 for root.
 pub(super) fn attributes(size: u64) -> Vec<u8> {
     let mut out = Vec::with_capacity(104);
-    // The size is read again by whoever resizes: nothing of it may be remembered.
+    // Validity zero: the size must not be cached, because of resizes.
     out.extend_from_slice(&[0; 16]);
     for long in [1, size, size / 512, 0, 0, 0] {
         out.extend_from_slice(&u64::to_ne_bytes(long));
@@ -121,8 +127,8 @@ pub(super) fn attributes(size: u64) -> Vec<u8> {
     out
 }
 
-/// An open file: past the page cache, writes side by side, and nothing is asked when it is closed. A
-/// process that is killed closes its files before its end of FUSE: it would wait for its own answer.
+/// The reply to `Open`: direct I/O, parallel writes, and no FLUSH on close. A killed process closes the file
+/// before `/dev/fuse`, and would wait for its own reply.
 pub(super) fn opened() -> Vec<u8> {
     const DIRECT_IO: u32 = 1;
     const NO_FLUSH: u32 = 1 << 5;
@@ -132,14 +138,14 @@ pub(super) fn opened() -> Vec<u8> {
     out
 }
 
-/// How much was written.
+/// The reply to `Write`.
 pub(super) fn written(length: u32) -> Vec<u8> {
     let mut out = vec![0; 8];
     out[0..4].copy_from_slice(&length.to_ne_bytes());
     out
 }
 
-/// The file system: its block size is the loop device's granularity of discards.
+/// The reply to STATFS. Its block size is the loop device's discard granularity.
 pub(super) fn file_system(size: u64) -> Vec<u8> {
     let mut out = Vec::with_capacity(80);
     for long in [size / 4096, 0, 0, 1, 0] {

@@ -1,8 +1,7 @@
-//! Answers the kernel's requests for the one file.
+//! Serves the kernel's FUSE requests for the single file.
 //!
-//! Runs on the thread that moves the volume's bytes: from the kernel to the door and back a request
-//! changes no thread. What it reads for a write goes to the door without being copied again, unless it
-//! is short.
+//! Runs on the volume's I/O thread, so a request never changes threads. The data of a write is passed on
+//! without a copy, unless it is short.
 
 use std::{
     io::{self, IoSlice},
@@ -24,25 +23,24 @@ use crate::{
     export::ask::{Ask, ask},
 };
 
-/// Room for the longest request, and to put its data at a page's beginning.
+/// Room for the longest request, with its data page-aligned.
 const BUFFER: usize = LONGEST + 4 * PAGE;
-/// Disks like their data at a page's beginning.
+/// Direct I/O works best with page-aligned data.
 const PAGE: usize = 4096;
-/// Writes up to here are copied into memory of their own; longer ones keep the buffer they came in.
+/// Writes up to this size are copied. Longer ones keep their receive buffer.
 const SHORT: usize = 32 * 1024;
-/// Buffers kept for later.
+/// Maximum buffers in the pool.
 const KEPT: usize = 16;
-/// After so many requests others on this thread have their turn.
+/// Requests after which the task yields.
 const TURN: usize = 32;
 
-/// How it stands with the file.
+/// The state of the file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Stage {
-    /// Served.
     Serving,
-    /// Nobody has it open any more.
+    /// Its last descriptor was closed.
     Released,
-    /// Not served any more: why.
+    /// No longer served, for this reason.
     Ended(String),
 }
 
@@ -61,8 +59,8 @@ impl OneFile {
     }
 }
 
-/// Answers until the file system is gone or this is dropped. The kernel's end is closed then, and what
-/// still waits for an answer fails.
+/// Serves until the file system is gone or the future is dropped. `/dev/fuse` is closed then, and pending
+/// requests fail.
 pub(crate) async fn serve(kernel: OwnedFd, door: Door, file: Arc<OneFile>, stage: watch::Sender<Stage>) {
     flusher::this_thread_writes_back();
     let why = match polled::readable(kernel) {
@@ -94,13 +92,13 @@ async fn answer_all(
                     ready.clear_ready();
                     break;
                 }
-                // A request was taken back before we read it.
+                // The request was interrupted before we read it.
                 Err(Errno::INTR | Errno::NOENT) => continue,
-                Err(Errno::NODEV) => return "its file system was ended".to_owned(),
+                Err(Errno::NODEV) => return "its FUSE connection was closed".to_owned(),
                 Err(error) => return io::Error::from(error).to_string(),
             }
             let Some((number, asked)) = protocol::read(&buffer[start..]) else {
-                return "the kernel's request makes no sense".to_owned();
+                return "malformed FUSE request".to_owned();
             };
             if let Some(ask) = translate(asked, &mut buffer, start, &buffers, file) {
                 let (kernel, door) = (kernel.clone(), door.clone());
@@ -114,7 +112,8 @@ async fn answer_all(
     }
 }
 
-/// Empties the buffer so that the data of a write will begin with a page; where the request begins.
+/// Clears and pads the buffer, so that a write's data will be page-aligned. Returns the offset of the
+/// request.
 fn begin(buffer: &mut Vec<u8>) -> usize {
     let head = IN_HEADER + WRITE_HEADER;
     let start = (PAGE - (buffer.as_ptr() as usize + head) % PAGE) % PAGE;
@@ -123,7 +122,7 @@ fn begin(buffer: &mut Vec<u8>) -> usize {
     start
 }
 
-/// What goes to the door; `None` for what is answered at once.
+/// The request for the volume; `None` for one that is answered at once.
 fn translate(
     asked: Asked,
     buffer: &mut Vec<u8>,
@@ -159,7 +158,7 @@ fn translate(
     }
 }
 
-/// Asks the volume, and answers the kernel.
+/// Forwards a request to the volume, and replies to the kernel.
 async fn perform(kernel: &AsyncFd<OwnedFd>, door: &Door, number: u64, asked: Asked, what: Ask) {
     match ask(door, what).await {
         Ok(data) => {
@@ -195,7 +194,7 @@ fn answer_at_once(kernel: &OwnedFd, number: u64, asked: Asked, file: &OneFile, s
         Asked::Release => {
             good(&[]);
             let released = file.released.fetch_add(1, Ordering::Relaxed) + 1;
-            // The first to open it only tries: the loop device comes after that.
+            // The first open is only a trial. The loop device's comes after it.
             if released > 1 && released == file.opened.load(Ordering::Relaxed) {
                 stage.send_replace(Stage::Released);
             }
@@ -211,17 +210,17 @@ fn answer_at_once(kernel: &OwnedFd, number: u64, asked: Asked, file: &OneFile, s
     }
 }
 
-/// Answering never waits: the kernel takes an answer whole.
+/// Never blocks: the kernel takes a reply whole.
 fn answer(kernel: &OwnedFd, number: u64, error: i32, behind: &[u8]) {
     let head = protocol::head(number, error, behind.len());
     match rustix::io::writev(kernel.as_fd(), &[IoSlice::new(&head), IoSlice::new(behind)]) {
-        // The request was taken back meanwhile, or the file system has gone.
+        // The request was interrupted meanwhile, or the file system is gone.
         Ok(_) | Err(Errno::NOENT | Errno::NODEV | Errno::PERM) => {}
-        Err(error) => tracing::warn!(%error, "an answer was not taken by the kernel"),
+        Err(error) => tracing::warn!(%error, "the kernel rejected a FUSE reply"),
     }
 }
 
-/// Memory for requests, used again and again: its pages are there already.
+/// A pool of request buffers, whose pages are faulted in already.
 #[derive(Default)]
 struct Buffers(Mutex<Vec<Vec<u8>>>);
 
@@ -239,7 +238,7 @@ impl Buffers {
     }
 }
 
-/// A buffer that goes home when nobody needs its data any more.
+/// A buffer that returns to its pool on drop.
 struct Lent {
     full: Vec<u8>,
     home: Arc<Buffers>,

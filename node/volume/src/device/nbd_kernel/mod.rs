@@ -1,8 +1,7 @@
-//! The kernel's NBD client on a connection of its own to our export.
+//! The `nbd` backend: the kernel's NBD client, on a private connection to our server.
 //!
-//! The device waits for a new connection when our process dies, and the next process gives it one: what
-//! was under way is asked again (R34). It carries our name in its `backend` attribute; by that it is
-//! found.
+//! If this process dies, the device waits for the next one to reconnect it, and resends the requests that
+//! were in flight (R34). It is identified by our name in its `backend` attribute.
 
 mod netlink;
 
@@ -27,12 +26,12 @@ use crate::{
     export::{transmit::transmit, wire::transmission},
 };
 
-/// How long requests wait for the next process of ours, in seconds. Not longer than it takes to start
-/// again: at stand-down, who waits here cannot be killed before this is over.
+/// Seconds that requests wait for the next process. No longer than a restart needs: when the server
+/// self-fences, a process that waits here cannot be killed until this expires.
 const WAIT_FOR_NEXT: u64 = 30;
 
-/// What was sent to a process that died is asked again after so many milliseconds (by itself, the kernel
-/// takes 30 s). Who only takes longer to answer is waited for: the kernel writes that into its log.
+/// Milliseconds after which a request to a dead process is resent (the kernel's default is 30 s). A request
+/// that is only slow keeps waiting, and the kernel logs that.
 const ASK_AGAIN: &str = "5000";
 
 /// A device of the kernel's NBD client.
@@ -46,13 +45,13 @@ pub(super) struct NbdDevice {
 }
 
 impl NbdDevice {
-    /// Connects a device, or gives the one that an earlier process has left its new connection.
+    /// Connects a device, or reconnects the one that an earlier process left.
     pub(super) async fn attach(
         door: Door,
         name: &str,
         record: impl Fn(&Path) -> io::Result<()> + Send + 'static,
     ) -> io::Result<Self> {
-        // Until the kernel has said which one it is, it is known by its name.
+        // Until the kernel has assigned an index, the device is identified by its name.
         record(Path::new(""))?;
         let (ours, kernels) = StdStream::pair()?;
         ours.set_nonblocking(true)?;
@@ -67,7 +66,7 @@ impl NbdDevice {
             let node = PathBuf::from(format!("/dev/nbd{index}"));
             record(&node)?;
             if let Err(error) = fs::write(format!("/sys/block/nbd{index}/queue/io_timeout"), ASK_AGAIN) {
-                tracing::debug!(%error, "what a killed process had under way will wait for longer");
+                tracing::debug!(%error, "cannot shorten the NBD timeout; requests will be resent later after a crash");
             }
             Ok::<_, io::Error>((index, node))
         });
@@ -84,16 +83,16 @@ impl NbdDevice {
         &self.node
     }
 
-    /// Why it is not there any more; waits for that.
+    /// Waits until the device is gone, and returns the reason.
     pub(super) async fn gone(&self) -> String {
         let mut ended = self.ended.clone();
-        // A sender that is gone has ended too.
+        // A dropped sender means the same.
         let _ended = ended.wait_for(|ended| *ended).await;
-        format!("{} was disconnected by somebody else", self.node.display())
+        format!("{} was disconnected by another program", self.node.display())
     }
 
     pub(super) async fn resize(&self, size: u64) -> io::Result<()> {
-        // The kernel may ask for what is new as soon as it knows.
+        // The kernel may access the new range as soon as it knows the size.
         self.size.set(size);
         let index = self.index;
         let words = move || {
@@ -102,14 +101,14 @@ impl NbdDevice {
         spawn_blocking(words).await.map_err(io::Error::other)?
     }
 
-    /// Writes out what the kernel keeps, and disconnects.
+    /// Syncs and disconnects.
     pub(super) async fn detach(&mut self) -> io::Result<bool> {
         let (index, node) = (self.index, self.node.clone());
         let done = spawn_blocking(move || {
             let device = node.clone();
             let written = apart(&[], move || File::open(device).and_then(|device| device.sync_all()));
             if let Err(error) = written.and_then(|written| written) {
-                tracing::warn!(device = %node.display(), %error, "what was cached of the device is lost");
+                tracing::warn!(device = %node.display(), %error, "cannot sync the device; its cached writes are lost");
             }
             disconnect(index)
         });
@@ -117,7 +116,7 @@ impl NbdDevice {
         Ok(true)
     }
 
-    /// Ends the connection first: whatever waits for it fails.
+    /// Closes the connection first, so that pending I/O fails.
     pub(super) async fn cut(&mut self) -> io::Result<()> {
         self.server.abort();
         let index = self.index;
@@ -135,7 +134,7 @@ async fn serve(ours: UnixStream, door: Door, told: watch::Sender<bool>) {
     flusher::this_thread_writes_back();
     let (_never, closing) = watch::channel(false);
     if let Err(error) = transmit(ours, BytesMut::new(), door, false, closing).await {
-        tracing::debug!(%error, "the kernel's NBD client was cut off");
+        tracing::debug!(%error, "the kernel's NBD client was disconnected");
     }
     told.send_replace(true);
 }
@@ -147,7 +146,7 @@ fn connect(name: &str, socket: &StdStream, size: u64, block: u64) -> io::Result<
         match netlink.command(Command::Reconfigure, &[Word::Index(index), Word::Identifier(name), socket]) {
             Ok(_) => return Ok(index),
             Err(error) => {
-                tracing::warn!(index, %error, "an NBD device that was left takes no connection; a new one is made");
+                tracing::warn!(index, %error, "cannot reconnect a leftover NBD device; creating a new one");
                 disconnect(index)?;
             }
         }
@@ -180,7 +179,7 @@ fn find(name: &str) -> Option<u32> {
     })
 }
 
-/// Disconnects the device that an earlier process has left. Whether there was one.
+/// Disconnects the device that an earlier process left. Returns whether there was one.
 pub(super) fn disconnect_left(volume: &str) -> io::Result<bool> {
     match find(&name_of(volume)) {
         Some(index) => disconnect(index).map(|()| true),

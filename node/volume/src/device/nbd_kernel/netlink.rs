@@ -1,4 +1,4 @@
-//! The kernel's NBD client over generic netlink: connect, give a new connection, disconnect.
+//! Controls the kernel's NBD client over generic netlink: connect, reconnect, disconnect.
 
 use std::{
     io,
@@ -25,22 +25,20 @@ pub(super) enum Command {
     Reconfigure = 3,
 }
 
-/// What a command says.
+/// An attribute of a command.
 #[derive(Clone, Copy)]
 pub(super) enum Word<'a> {
-    /// Which device.
     Index(u32),
     /// Its size in bytes.
     Size(u64),
     /// Its logical block in bytes.
     Block(u64),
-    /// What the server can do.
+    /// The transmission flags.
     ServerFlags(u64),
-    /// A connection.
     Socket(BorrowedFd<'a>),
-    /// Without a connection, requests wait for one for so many seconds, and then fail.
+    /// Seconds that requests wait for a connection before they fail.
     WaitForConnection(u64),
-    /// The name by which a device is known again.
+    /// The name that identifies the device.
     Identifier(&'a str),
 }
 
@@ -61,12 +59,13 @@ impl Netlink {
         attribute(&mut body, FAMILY_NAME, b"nbd\0");
         let answer = netlink.ask(CONTROL, &body)?;
         let number = find(&answer, FAMILY_ID).and_then(|value| value.try_into().ok());
-        netlink.family =
-            u16::from_ne_bytes(number.ok_or_else(|| io::Error::other("the NBD driver has no number"))?);
+        netlink.family = u16::from_ne_bytes(
+            number.ok_or_else(|| io::Error::other("the NBD driver has no netlink family ID"))?,
+        );
         Ok(netlink)
     }
 
-    /// Sends a command; the index of the device, where the kernel tells it.
+    /// Sends a command. Returns the device's index, if the kernel reports one.
     pub(super) fn command(&self, command: Command, words: &[Word<'_>]) -> io::Result<Option<u32>> {
         let mut body = vec![command as u8, 1, 0, 0];
         for word in words {
@@ -89,8 +88,7 @@ impl Netlink {
         Ok(find(&answer, 1).and_then(|value| value.try_into().ok()).map(u32::from_ne_bytes))
     }
 
-    /// Sends a message and waits for its acknowledgement; what was answered before that, without its
-    /// heads.
+    /// Sends a message and waits for its acknowledgement. Returns the preceding reply, without its headers.
     fn ask(&self, kind: u16, body: &[u8]) -> io::Result<Vec<u8>> {
         let mut message = Vec::with_capacity(16 + body.len());
         message.extend_from_slice(&(16 + body.len() as u32).to_ne_bytes());
@@ -119,7 +117,7 @@ impl Netlink {
     }
 }
 
-/// Kinds and bodies of the messages in a datagram; ends at the first that is shorter than it says.
+/// The types and bodies of the messages in a datagram, up to the first truncated one.
 fn messages(mut bytes: &[u8]) -> Vec<(u16, &[u8])> {
     let mut all = Vec::new();
     while bytes.len() >= 16 {

@@ -1,7 +1,7 @@
-//! The kernel's user-space block driver (Linux 6.5 and later).
+//! The `ublk` backend: the kernel's user-space block driver (Linux 6.5 and later).
 //!
-//! The device waits for another server when our process dies, and asks the next one again what was under
-//! way (R34). It carries a mark of its volume; by that it is known again.
+//! If this process dies, the device waits for the next one, and reissues the requests that were in flight
+//! (R34). It is identified by a mark derived from its volume's name.
 
 mod queue;
 mod ring;
@@ -28,7 +28,7 @@ use crate::block::Door;
 
 /// How long the kernel may take to notice that a server is gone, and to show or hide a node.
 const NOTICING: Duration = Duration::from_secs(15);
-/// How often that is looked at.
+/// Retry interval during that time.
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
 
 /// A ublk device.
@@ -41,7 +41,7 @@ pub(super) struct UblkDevice {
 }
 
 impl UblkDevice {
-    /// Makes a device, or takes over `left`, the node that an earlier process has recorded.
+    /// Creates a device, or recovers `left`, the node that an earlier process recorded.
     pub(super) async fn attach(
         door: Door,
         name: &str,
@@ -60,7 +60,7 @@ impl UblkDevice {
             let why = device.gone().await;
             return Err(io::Error::other(why));
         }
-        // Reads the device's first blocks, so it must not run on the thread that answers.
+        // Reads the device's first blocks, so it must not run on the serving thread.
         let begun = spawn_blocking(move || {
             let command = if recovers { control::END_RECOVERY } else { control::START_DEVICE };
             order_apart(command, Control { data: u64::from(std::process::id()), ..Control::of(number) })
@@ -78,23 +78,23 @@ impl UblkDevice {
         &self.node
     }
 
-    /// Why it is not there any more; waits for that.
+    /// Waits until the device is gone, and returns the reason.
     pub(super) async fn gone(&self) -> String {
         let mut ended = self.ended.clone();
         match ended.wait_for(Option::is_some).await.as_deref() {
             Ok(Some(why)) => why.clone(),
-            _ => "its server was ended".to_owned(),
+            _ => "the task that served it has stopped".to_owned(),
         }
     }
 
-    /// Another size: drivers since Linux 6.16 know how.
+    /// Needs Linux 6.16.
     pub(super) async fn resize(&self, size: u64) -> io::Result<()> {
         let words = Control { data: size >> 9, ..Control::of(self.number) };
         let done = spawn_blocking(move || order(control::UPDATE_SIZE, words, &mut []));
         done.await.map_err(io::Error::other)?
     }
 
-    /// Writes out what the kernel keeps, and stops it.
+    /// Syncs, stops and deletes the device.
     pub(super) async fn detach(&mut self) -> io::Result<bool> {
         let number = self.number;
         spawn_blocking(move || stop(number)).await.map_err(io::Error::other)??;
@@ -102,7 +102,7 @@ impl UblkDevice {
         Ok(true)
     }
 
-    /// Ends the server first: then what waits fails when the device is stopped.
+    /// Stops serving first, so that pending I/O fails when the device is stopped.
     pub(super) async fn cut(&mut self) -> io::Result<()> {
         self.server.abort();
         let number = self.number;
@@ -110,7 +110,7 @@ impl UblkDevice {
         self.delete().await
     }
 
-    /// When the server has ended too.
+    /// Deletes the device once its serving task has ended.
     async fn delete(&mut self) -> io::Result<()> {
         self.gone().await;
         let number = self.number;
@@ -124,12 +124,12 @@ impl Drop for UblkDevice {
     }
 }
 
-/// Whether this process may speak to the driver at all: by io_uring only.
+/// Checks that io_uring, the driver's only interface, is permitted.
 pub(super) fn can_ask() -> io::Result<()> {
     ring::Ring::new(1).map(drop)
 }
 
-/// On this thread, if the runtime has no other; else on one of its own: a queue may not move.
+/// A queue must stay on one thread: this one in a single-threaded runtime, otherwise a new one.
 fn start(server: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
     if Handle::current().runtime_flavor() == RuntimeFlavor::CurrentThread {
         return tokio::spawn(server);
@@ -139,11 +139,11 @@ fn start(server: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
         Ok(runtime) => runtime.block_on(async {
             tokio::select! {
                 () = server => {}
-                // The task below was ended.
+                // The task below was aborted.
                 _ = ended => {}
             }
         }),
-        Err(error) => tracing::error!(%error, "a device has no thread"),
+        Err(error) => tracing::error!(%error, "cannot start the runtime for a ublk device"),
     });
     tokio::spawn(async move {
         let mut end = end;
@@ -158,7 +158,7 @@ struct Prepared {
     device: File,
 }
 
-/// A device that waits for its server: the one that was left, or a new one.
+/// Recovers the leftover device or adds a new one, ready for its server.
 fn prepare(
     mark: u64,
     left: Option<&Path>,
@@ -170,7 +170,7 @@ fn prepare(
     let recovers = left.is_some_and(|number| match recover(number, mark) {
         Ok(recovers) => recovers,
         Err(error) => {
-            tracing::warn!(number, %error, "a ublk device that was left cannot be taken over; a new one is made");
+            tracing::warn!(number, %error, "cannot recover a leftover ublk device; creating a new one");
             false
         }
     });
@@ -196,21 +196,21 @@ fn prepare(
         if !recovers {
             order(control::SET_PARAMETERS, Control::of(number), &mut parameters(size, block))?;
         }
-        // The node of a new device comes a moment later, and the old server's end takes one too.
+        // A new device's node appears with a delay, and so does the old server's exit.
         patiently(|| OpenOptions::new().read(true).write(true).open(format!("/dev/ublkc{number}")))
     })();
     match prepared {
         Ok(device) => Ok(Prepared { number, recovers, node, device }),
         Err(error) => {
             if let Err(error) = delete(number) {
-                tracing::warn!(number, %error, "a ublk device stays");
+                tracing::warn!(number, %error, "cannot delete a ublk device");
             }
             Err(error)
         }
     }
 }
 
-/// Whether the device is ours and waits for a server from now on.
+/// Starts recovery if the device is ours. Returns whether it is.
 fn recover(number: u32, mark: u64) -> io::Result<bool> {
     if info(number)?.is_none_or(|info| info.mark != mark) {
         return Ok(false);
@@ -227,15 +227,15 @@ fn info(number: u32) -> io::Result<Option<Info>> {
     }
 }
 
-/// Deletes a stopped device; where a file system on it is still mounted, when that is gone. Does not wait
-/// for it.
+/// Deletes a stopped device, without waiting. If a file system is still mounted, that takes effect after the
+/// unmount.
 fn delete(number: u32) -> io::Result<()> {
     match order(control::DELETE_DEVICE_LATER, Control::of(number), &mut []) {
-        // Drivers before Linux 6.9 can only wait: nobody waits with them.
+        // Drivers before Linux 6.9 have only a blocking delete, so use a thread.
         Err(error) if matches!(error.raw_os_error(), Some(nix::libc::EOPNOTSUPP | nix::libc::EINVAL)) => {
             thread::spawn(move || {
                 if let Err(error) = order(control::DELETE_DEVICE, Control::of(number), &mut []) {
-                    tracing::warn!(number, %error, "a ublk device stays");
+                    tracing::warn!(number, %error, "cannot delete a ublk device");
                 }
             });
             Ok(())
@@ -256,7 +256,7 @@ fn remove_left(number: u32, mark: u64) -> io::Result<bool> {
     delete(number).map(|()| true)
 }
 
-/// Removes the device that an earlier process has left, if it is ours. Whether it was there.
+/// Removes the device that an earlier process left, if it is ours. Returns whether it existed.
 pub(super) fn remove_recorded(node: &Path, volume: &str) -> io::Result<bool> {
     match number_of(node) {
         Some(number) => remove_left(number, mark_of(volume)),
@@ -269,7 +269,7 @@ fn order(command: u32, words: Control, buffer: &mut [u8]) -> io::Result<()> {
     ring::control(&file, command, words, buffer)
 }
 
-/// For a command that reads from the device, or writes to it: who answers is this process.
+/// For a command that does I/O on the device, which this process serves.
 fn order_apart(command: u32, words: Control) -> io::Result<()> {
     apart(&[], move || order(command, words, &mut [])).and_then(|done| done)
 }
@@ -278,7 +278,7 @@ fn number_of(node: &Path) -> Option<u32> {
     node.to_str()?.strip_prefix("/dev/ublkb")?.parse().ok()
 }
 
-/// What the driver keeps for us: known by its first half.
+/// The mark that the driver stores for us: `TSUK`, then the CRC of the volume's name.
 fn mark_of(volume: &str) -> u64 {
     u64::from(u32::from_be_bytes(*b"TSUK")) << 32 | u64::from(crc32fast::hash(volume.as_bytes()))
 }

@@ -1,5 +1,5 @@
-//! Answers the requests of a ublk device. The kernel ties a queue to the thread that first asked it for
-//! requests: this runs on one thread from beginning to end.
+//! Serves the requests of a ublk device. The kernel binds a queue to the thread that first fetches from it,
+//! so this stays on one thread.
 
 use std::{fs::File, io, sync::Arc};
 
@@ -20,8 +20,8 @@ use crate::{
     export::ask::{Ask, ask},
 };
 
-/// Serves a device's one queue until the device is stopped. `ready` becomes true when the kernel may
-/// start it; `ended` says why it is over.
+/// Serves a device's single queue until it is stopped. `ready` becomes true when the device may be started,
+/// and `ended` receives the reason for the end.
 pub(super) async fn serve(
     device: Arc<File>,
     door: Door,
@@ -62,7 +62,7 @@ async fn answer_all(device: Arc<File>, door: Door, ready: &watch::Sender<bool>) 
         }
         for (number, result) in ring.done() {
             fetching -= 1;
-            // Anything but zero: there will be no more requests under this tag.
+            // A non-zero result means that this tag gets no more requests.
             if result != 0 {
                 continue;
             }
@@ -71,7 +71,7 @@ async fn answer_all(device: Arc<File>, door: Door, ready: &watch::Sender<bool>) 
             let (device, door, done) = (device.clone(), door.clone(), done.clone());
             tasks.spawn(async move {
                 let result = perform(&device, &door, tag, described).await;
-                // Who takes answers is gone: so is the device.
+                // If the receiver is gone, so is the device.
                 let _gone = done.send((tag, result));
             });
         }
@@ -80,7 +80,7 @@ async fn answer_all(device: Arc<File>, door: Door, ready: &watch::Sender<bool>) 
     Ok(())
 }
 
-/// Asks the volume; the result as the kernel wants it.
+/// Forwards a request to the volume. Returns the result in the kernel's form.
 async fn perform(device: &File, door: &Door, tag: u16, described: Described) -> i32 {
     let Described { operation, durable, keeps_space, offset, length } = described;
     let short = u32::try_from(length);

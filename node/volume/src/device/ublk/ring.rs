@@ -1,8 +1,7 @@
-//! io_uring for ublk: commands to its two kinds of files, and the page where the kernel writes what it
-//! asks.
+//! io_uring for ublk: control and I/O commands, and the shared page of request descriptors.
 //!
-//! `unsafe` here: an entry is pushed onto a ring (what it points to must live until it is done), and a
-//! page of the kernel's is mapped and read.
+//! The `unsafe` here pushes entries onto a ring (their buffers must live until completion), and maps and
+//! reads a kernel page.
 
 #![allow(unsafe_code)]
 
@@ -26,13 +25,13 @@ impl Ring {
         IoUring::builder().build(entries).map(Self)
     }
 
-    /// A descriptor that can be waited on for what is done.
+    /// A descriptor to poll for completions.
     pub(super) fn waitable(&self) -> io::Result<OwnedFd> {
         // SAFETY: the ring is open for as long as this borrow lives.
         unsafe { BorrowedFd::borrow_raw(self.0.as_raw_fd()) }.try_clone_to_owned()
     }
 
-    /// Puts an I/O command into the ring: its words are in the entry itself.
+    /// Queues an I/O command, whose payload is inline in the entry.
     pub(super) fn push(&mut self, file: &File, command: u32, words: [u8; 16], number: u64) -> io::Result<()> {
         let mut all = [0; 80];
         all[..16].copy_from_slice(&words);
@@ -47,7 +46,7 @@ impl Ring {
         pushed.map_err(|_| io::Error::other("the ring is full"))
     }
 
-    /// Gives the kernel what was pushed.
+    /// Submits the queued entries.
     pub(super) fn submit(&mut self) -> io::Result<()> {
         match self.0.submit() {
             Err(error) if error.kind() != io::ErrorKind::Interrupted => Err(error),
@@ -55,7 +54,7 @@ impl Ring {
         }
     }
 
-    /// What is done: number and result.
+    /// The completions: user data and result.
     pub(super) fn done(&mut self) -> Vec<(u64, i32)> {
         self.0.completion().map(|entry| (entry.user_data(), entry.result())).collect()
     }
@@ -79,11 +78,11 @@ pub(super) fn control(file: &File, command: u32, mut words: Control, buffer: &mu
     match ring.done().first() {
         Some((_, result)) if *result < 0 => Err(io::Error::from_raw_os_error(-result)),
         Some(_) => Ok(()),
-        None => Err(io::Error::other("the kernel answered nothing")),
+        None => Err(io::Error::other("the ublk command returned no completion")),
     }
 }
 
-/// The page where the kernel writes what it asks, one descriptor a tag.
+/// The shared page of request descriptors, one per tag.
 pub(super) struct Descriptors {
     at: *mut u8,
     length: usize,
@@ -110,7 +109,7 @@ impl Descriptors {
         Ok(Self { at: at.cast(), length, tags })
     }
 
-    /// What is asked under a tag. To be read when the kernel has said that it is there.
+    /// The request under a tag. Read it only after the kernel has completed the fetch.
     pub(super) fn read(&self, tag: u16) -> Option<Described> {
         if tag >= self.tags {
             return None;
@@ -133,7 +132,7 @@ impl Drop for Descriptors {
     fn drop(&mut self) {
         // SAFETY: mapped by us with this length, and read by nobody any more.
         if let Err(error) = unsafe { munmap(self.at.cast(), self.length) } {
-            tracing::warn!(%error, "a page of ublk stays mapped");
+            tracing::warn!(%error, "cannot unmap the ublk descriptors");
         }
     }
 }

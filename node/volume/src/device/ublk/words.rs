@@ -1,15 +1,14 @@
-//! The words of ublk. Everything is in the machine's byte order. Source: the kernel's
-//! `include/uapi/linux/ublk_cmd.h`.
+//! The ublk ABI, in native byte order. Source: the kernel's `include/uapi/linux/ublk_cmd.h`.
 
 /// Bytes of a descriptor.
 pub(super) const DESCRIPTOR: usize = 24;
-/// Requests under way at once.
+/// Queue depth.
 pub(super) const DEPTH: u16 = 128;
 /// The longest request, in bytes.
 pub(super) const LONGEST: u32 = 1024 * 1024;
 /// Where the data of requests begin in the character device.
 const BUFFERS: u64 = 0x8000_0000;
-/// Bits of a request's place there.
+/// Bits of the offset within one request's data.
 const BUFFER_BITS: u32 = 25;
 
 const READS: u32 = 2 << 30;
@@ -37,13 +36,12 @@ pub(super) mod control {
     pub(crate) const UPDATE_SIZE: u32 = encoded(READS | WRITES, LENGTH, 0x15);
 }
 
-/// Give me a request.
+/// Fetches a request.
 pub(super) const FETCH: u32 = encoded(READS | WRITES, 16, 0x20);
-/// This one is done; give me the next.
+/// Completes a request and fetches the next.
 pub(super) const COMMIT_AND_FETCH: u32 = encoded(READS | WRITES, 16, 0x21);
 
-/// The device waits for another server when its own ends, and asks again what was under way; commands
-/// are encoded as here; data are copied by reads and writes.
+/// User recovery, reissue of requests in flight, ioctl-encoded commands, and user copy.
 const FLAGS: u64 = 8 | 16 | 64 | 128;
 
 /// `struct ublksrv_ctrl_cmd`.
@@ -74,13 +72,13 @@ impl Control {
 /// What we need of `struct ublksrv_ctrl_dev_info`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Info {
-    /// Its number.
+    /// The device's id.
     pub(super) device: u32,
-    /// It waits for another server.
+    /// It is quiesced, waiting for a new server.
     pub(super) waits: bool,
-    /// It can all that was wished.
+    /// The driver supports all of our flags.
     pub(super) able: bool,
-    /// A word of ours, by which the device is known again.
+    /// Our mark, which identifies the device.
     pub(super) mark: u64,
 }
 
@@ -88,7 +86,7 @@ pub(super) struct Info {
 pub(super) const INFO: usize = 64;
 
 impl Info {
-    /// For a new device, under whatever number is free.
+    /// The request for a new device with any free id.
     pub(super) fn wished(mark: u64) -> [u8; INFO] {
         let mut bytes = [0; INFO];
         bytes[0..2].copy_from_slice(&1_u16.to_ne_bytes());
@@ -113,7 +111,7 @@ impl Info {
     }
 }
 
-/// `struct ublk_params`: a disk with a cache to flush, single flushed writes, discards and zeroes.
+/// `struct ublk_params`: a disk with a volatile cache, FUA, discards and write-zeroes.
 pub(super) fn parameters(size: u64, block: u32) -> Vec<u8> {
     const BASIC: u32 = 1;
     const DISCARD: u32 = 2;
@@ -137,7 +135,7 @@ pub(super) fn parameters(size: u64, block: u32) -> Vec<u8> {
     bytes
 }
 
-/// What a request says of itself.
+/// A request descriptor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Described {
     pub(super) operation: u8,
