@@ -254,7 +254,7 @@ fn a_real_mail_server_takes_them_after_a_log_in_and_markup_stays_text() {
         .unwrap();
     let tried = json(kiki, &["alert", "test"]);
     assert!(tried[0]["works"] == true, "{tried}");
-    await_true("the trial mail", || Ok(post.mails().contains("this is a trial"))).unwrap();
+    await_true("the trial mail", || Ok(post.mails().contains("this is a test"))).unwrap();
 
     assert!(!kiki.tasuki(&["group", "start", "odd"]).unwrap().status.success());
     await_true("a mail of the failure", || Ok(post.mails().contains("odd has failed on kiki"))).unwrap();

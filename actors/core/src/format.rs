@@ -1,14 +1,14 @@
-//! The version of a format: what is kept on a disk or sent to another server says it as `format`.
+//! The format version of stored and transmitted data, in the field `format`.
 //!
-//! It rises only when older programs could not read what is written. Whatever they can pass over is added without
-//! that, and they pass over the mark itself.
+//! It increases only when older versions could not read the data. Fields that they can ignore are added
+//! without that, and they ignore `format` itself.
 
 use serde::{Deserialize, Deserializer, Serialize, de::Error as _};
 
-/// The only version so far. What has no mark is from before there was one, and is the same.
+/// The only version so far. Unmarked data predates the field, and has the same format.
 pub const KNOWN: u32 = 1;
 
-/// A mark. Reading one that this program does not know fails, and says so.
+/// A format version. Deserialising an unknown one fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(transparent)]
 pub struct Format(u32);
@@ -20,22 +20,21 @@ impl Default for Format {
 }
 
 impl Format {
-    /// A mark that was read; 0 where there was none.
+    /// Validates a version that was read; 0 means unmarked.
     ///
     /// # Errors
-    /// For one that a newer program has written.
+    /// If it is newer than this build supports.
     pub fn read(mark: u32) -> Result<Self, Newer> {
         if mark > KNOWN { Err(Newer(mark)) } else { Ok(Self::default()) }
     }
 
-    /// As a number.
     #[must_use]
     pub fn number(self) -> u32 {
         self.0
     }
 }
 
-/// A newer program has written it.
+/// The data has a newer format than this build supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a newer version of Tasuki wrote it, in format {0}; this one reads formats up to {KNOWN}")]
 pub struct Newer(u32);
@@ -46,15 +45,14 @@ impl<'de> Deserialize<'de> for Format {
     }
 }
 
-/// The mark of an object, whatever else is in it.
+/// Reads only an object's format version.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 pub struct Mark {
-    /// The mark.
     #[serde(default)]
     pub format: Format,
 }
 
-/// An object with its mark, to be written.
+/// Serialises an object with its format version.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub struct Marked<'a, T> {
     format: Format,
@@ -63,7 +61,6 @@ pub struct Marked<'a, T> {
 }
 
 impl<'a, T> Marked<'a, T> {
-    /// Marks it.
     pub fn new(content: &'a T) -> Self {
         Self { format: Format::default(), content }
     }

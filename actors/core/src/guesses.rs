@@ -1,18 +1,17 @@
-//! How wrong passwords are slowed down. Whoever guesses waits longer each time; those who do not are not made to wait
-//! for it, and nobody is locked out.
+//! Login throttling: the delay grows with each failed attempt from one source. Other sources are not delayed,
+//! and no account is locked.
 
 use std::time::Duration;
 
 use crate::time::Timestamp;
 
-/// So often anybody may mistype.
+/// Failed attempts that cause no delay.
 const FREE: u32 = 3;
-/// Nobody waits longer.
 const LONGEST: Duration = Duration::from_secs(60);
-/// What was wrong is forgotten after this.
+/// Failures are forgotten after this long without another.
 const FORGOTTEN: Duration = Duration::from_secs(15 * 60);
 
-/// What came from one place and was wrong.
+/// The failed attempts from one source.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Guesses {
     wrong: u32,
@@ -20,7 +19,7 @@ pub struct Guesses {
 }
 
 impl Guesses {
-    /// How long it is still until another one is looked at.
+    /// The time until the next attempt is accepted.
     #[must_use]
     pub fn wait(&self, now: Timestamp) -> Duration {
         let Some(beyond) = self.wrong.checked_sub(FREE).filter(|_| !self.are_forgotten(now)) else {
@@ -30,20 +29,19 @@ impl Guesses {
         pause.saturating_sub(now.since(self.last))
     }
 
-    /// One more.
+    /// Counts one more failure.
     #[must_use]
     pub fn and_one(self, now: Timestamp) -> Self {
         let before = if self.are_forgotten(now) { 0 } else { self.wrong };
         Self { wrong: before.saturating_add(1), last: now }
     }
 
-    /// When the last one came.
+    /// The time of the last failure.
     #[must_use]
     pub fn last(&self) -> Timestamp {
         self.last
     }
 
-    /// Whether they count no more.
     #[must_use]
     pub fn are_forgotten(&self, now: Timestamp) -> bool {
         now.since(self.last) >= FORGOTTEN

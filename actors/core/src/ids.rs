@@ -1,6 +1,6 @@
-//! Names and numbers with one meaning each. Mixing two of them up does not compile.
+//! Newtypes for names and numbers, so that mixing them up does not compile.
 //!
-//! Names are shared text: the registry is copied at each change, and most of it is names.
+//! Names are reference-counted: the registry is cloned on each change, and consists mostly of names.
 
 use std::{fmt, sync::Arc};
 
@@ -19,7 +19,6 @@ macro_rules! name {
                 Self(name.into())
             }
 
-            /// The name as text.
             pub fn as_str(&self) -> &str {
                 &self.0
             }
@@ -49,7 +48,6 @@ macro_rules! number {
         pub struct $name(pub u64);
 
         impl $name {
-            /// The number that follows.
             #[must_use]
             pub fn next(self) -> Self {
                 Self(self.0 + 1)
@@ -81,7 +79,7 @@ name!(
     FenceName
 );
 name!(
-    /// A mirrored volume: one device kept on several servers. Called like the resource that uses it.
+    /// A mirrored volume: one device replicated across servers. Named after the resource that uses it.
     VolumeName
 );
 name!(
@@ -93,7 +91,7 @@ name!(
     PoolName
 );
 name!(
-    /// A monitor: what looks at something again and again.
+    /// A monitor: a periodic health check.
     MonitorName
 );
 name!(
@@ -106,13 +104,13 @@ name!(
     BootId
 );
 name!(
-    /// The history a registry belongs to. Two registries of different lineage never mix, even
-    /// when their clusters have the same name (safety rule R24).
+    /// The cluster ID, which identifies a registry's history. Registries with different IDs never mix, even
+    /// if their clusters have the same name (R24).
     Lineage
 );
 
 name!(
-    /// SHA-256 of the public key in a certificate, in hexadecimal: who calls, whatever name that has.
+    /// SHA-256 of a certificate's public key, in hexadecimal. It identifies a caller regardless of its name.
     Fingerprint
 );
 
@@ -121,7 +119,7 @@ number!(
     RaftId
 );
 number!(
-    /// Grows whenever a volume goes on without one of its copies: which lineage its data is of.
+    /// The data generation of a volume: increases whenever it continues without one of its replicas.
     Generation
 );
 number!(
@@ -129,7 +127,7 @@ number!(
     Incarnation
 );
 number!(
-    /// Grows whenever the ownership of a group changes. What carries an older one is refused.
+    /// Increases with each change of a group's owner. A command with an older epoch is refused.
     Epoch
 );
 number!(
@@ -141,8 +139,7 @@ number!(
     Term
 );
 
-/// Names one proposal to the registry, drawn at random by its proposer. Written in hexadecimal: not
-/// every format has numbers of this length.
+/// A proposal's random id. Serialised in hexadecimal, because not every format has 128-bit numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub struct ProposalId(pub u128);

@@ -1,14 +1,14 @@
-//! When a server that is to stop may go, and what becomes of it then.
+//! Graceful shutdown: when a stopping server may exit, and what happens to it afterwards.
 //!
-//! Servers that are to stop go together. One that has nothing to stop any more keeps its vote until the
-//! others that are to stop have released their groups: without a quorum their leases would end, and their
-//! guards would kill what is in the middle of its clean stop. A group that does not stop holds nobody up:
-//! its server's guard ends it.
+//! Servers that are stopping exit together. One that has finished keeps its vote until the others have
+//! released their groups. Otherwise they could lose quorum and their leases, and their guards would kill
+//! resources in the middle of a clean stop. A group that fails to stop does not delay the exit: its server's
+//! guard kills it.
 //!
 //! ```text
-//! stays --told to stop--> waits --its groups, and those of all who stop, are released--> goes
-//!   ^                       |                                                             |
-//!   +---- called off -------+            away, or back as a new incarnation <-------------+
+//! stays --told to stop--> waits --its groups, and those of all stopping servers, are released--> goes
+//!   ^                       |                                                                     |
+//!   +---- cancelled --------+                    away, or back as a new incarnation <-------------+
 //! ```
 
 use std::collections::BTreeSet;
@@ -23,29 +23,28 @@ use crate::{
     },
 };
 
-/// What a server does about its own end.
+/// A server's shutdown state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Leave {
-    /// It takes part.
+    /// It is not stopping.
     Stays,
-    /// It is to stop, and something has to stop first.
+    /// It is stopping, and waits for groups or claims to be released.
     Waits(Farewell),
-    /// Now.
+    /// It may exit now.
     Goes(Farewell),
 }
 
-/// What becomes of a server that has left.
+/// What happens to a server after it exits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Farewell {
-    /// It stays away until somebody starts it again.
+    /// It stays down until it is started again.
     Away(AfterStop),
-    /// Nobody wanted it to stop: a failure did. It begins anew as soon as nothing is left of what ran.
+    /// A failure caused the stop. It restarts as soon as everything has stopped.
     Back,
     /// Its machine is reset at once, without stopping anything.
     Reset,
 }
 
-/// What `server` does now.
 #[must_use]
 pub fn decide(state: &State, server: &ServerName) -> Leave {
     let Some(farewell) = farewell(state, server) else { return Leave::Stays };
@@ -63,12 +62,12 @@ pub fn decide(state: &State, server: &ServerName) -> Leave {
 /// Whether a server that leaves has nothing more to stop.
 #[must_use]
 pub fn has_stopped(state: &State, server: &ServerName) -> bool {
-    // Its programs are told, and end, before anybody else has their locks (R41).
+    // Its clients are notified, and end, before their locks pass to others (R41).
     !state.claims.has_some(server)
         && state.owned_by(server).all(|(name, _)| does_not_stop(state, name, &mut BTreeSet::new()))
 }
 
-/// The others that are up, when all of them leave too; `None` when somebody stays and goes on.
+/// The other servers that are up, if all of them are leaving too; `None` if one stays.
 #[must_use]
 pub fn all_leave(state: &State, server: &ServerName) -> Option<BTreeSet<ServerName>> {
     let up = |other: &&ServerName| {
@@ -90,7 +89,7 @@ fn farewell(state: &State, server: &ServerName) -> Option<Farewell> {
         ServerMode::Active => with_cluster.map(Farewell::Away),
         ServerMode::Leaving(AfterStop::Reset) => Some(Farewell::Reset),
         ServerMode::Leaving(after) if !is_over_failure(state, server) => Some(Farewell::Away(after)),
-        // The cluster's shutdown goes on with those on which something fails.
+        // A cluster shutdown also applies to a server that is stopping after a failure.
         ServerMode::Leaving(after) => Some(match (with_cluster, after) {
             (Some(after), _) => Farewell::Away(after),
             (None, AfterStop::Nothing) => Farewell::Back,
@@ -99,8 +98,8 @@ fn farewell(state: &State, server: &ServerName) -> Option<Farewell> {
     }
 }
 
-/// Whether a final action made this incarnation leave, and nobody who may say so: what the leader changes
-/// of a server that is up is that alone.
+/// Whether a final action, and not an operator, made this incarnation leave. That is the only change that the
+/// leader makes to the presence of a server that is up.
 fn is_over_failure(state: &State, server: &ServerName) -> bool {
     let Some(presence) = state.presence(server) else { return false };
     let key = Key::Presence(server.clone());

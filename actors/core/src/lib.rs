@@ -1,30 +1,30 @@
-//! What the cluster knows and what it decides.
+//! The cluster's state and decision logic, without I/O.
 //!
-//! Nothing in this crate reads a clock, a file, a socket or a random number: time, ids and
-//! evidence come in as arguments, and what should be done goes out as values. So every decision
-//! can be tested, replayed and explained. Two shapes of code live here, and no third:
+//! Nothing in this crate reads a clock, a file, a socket or a random number: time, ids and observations are
+//! arguments, and actions are return values. Every decision can therefore be tested, replayed and explained.
+//! The code has two shapes:
 //!
-//! - a **machine**, for what has a history: `fn on(&mut self, event, now) -> Vec<Action>`;
-//! - a **plan**, for what is computed afresh from a snapshot: `fn decide(&Input) -> Decision`,
-//!   where the decision carries its reasons.
+//! - a **machine** (a state machine): `fn on(&mut self, event, now) -> Vec<Action>`;
+//! - a **plan** (a pure function of a snapshot): `fn decide(&Input) -> Decision`, where the decision carries
+//!   its reasons.
 //!
-//! | module | what it answers |
+//! | module | contents |
 //! |---|---|
-//! | [`membership`] | who is alive, who holds a lease, may this server stay |
-//! | [`registry`] | what the replicated registry holds and how a command changes it |
+//! | [`membership`] | failure detection, leases, fencing and the tie-break |
+//! | [`registry`] | the replicated state, and how commands change it |
 //! | [`placement`] | which server runs which group |
 //! | [`group`] | which resource of a group to start or stop next |
-//! | [`mirror`] | may a copy of a volume be written, who is the source, what to copy |
-//! | [`monitor`] | when a monitor looks, and what follows from what it sees |
-//! | [`recovery`] | what to do about a failure |
-//! | [`names`] | which names a cluster has for clients, and their addresses |
-//! | [`alerts`] | what an operator should know, and whom it is told |
-//! | [`guesses`] | how long whoever guesses a password waits |
-//! | [`leaving`] | when a server that is to stop may go, and whether it comes back |
-//! | [`config`] | what operators wish, after the configuration file was read |
-//! | [`types`] | what types of resource there are, each as one table |
-//! | [`wall_clock`] | whether the clock that people read is led to another server's, and whose |
-//! | [`timing`] | every time in the cluster, derived from one knob |
+//! | [`mirror`] | volume replication: which replica may be written, and what to resync from where |
+//! | [`monitor`] | scheduling of health checks, and their consequences |
+//! | [`recovery`] | escalation after a failure |
+//! | [`names`] | the cluster's DNS names and their addresses |
+//! | [`alerts`] | alerts and notifications |
+//! | [`guesses`] | login throttling |
+//! | [`leaving`] | graceful shutdown of servers |
+//! | [`config`] | the parsed configuration |
+//! | [`types`] | the resource types, one table each |
+//! | [`wall_clock`] | wall clock synchronisation between servers |
+//! | [`timing`] | all timeouts, derived from `detect` |
 #![forbid(unsafe_code)]
 
 pub mod alerts;

@@ -1,4 +1,4 @@
-//! Which names a cluster has, and their addresses: for a name server.
+//! The cluster's DNS names and their addresses, for the name server.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -11,12 +11,12 @@ use crate::{
     registry::State,
 };
 
-/// What follows the cluster's own name in that of all its access addresses together.
+/// The suffix of the name that resolves to all of the cluster's access addresses.
 pub const ACCESS: &str = "-scan";
 
-/// The addresses of a name, whatever its capitals: of a server those for clients, of a group or a resource the
-/// floating ones where it runs, and of `CLUSTER-scan` those of the cluster as a whole. Also of what is down: whoever is
-/// told that there is no such name remembers that. `None` when there is none.
+/// Resolves a name, ignoring case: a server to its public addresses, a group or resource to its floating
+/// addresses, and `CLUSTER-scan` to the access addresses. Names resolve even while their owner is down,
+/// because clients cache negative answers. `None` if there is no such name.
 #[must_use]
 pub fn addresses(registry: &State, name: &str) -> Option<BTreeSet<IpAddr>> {
     let settings = &registry.settings.as_ref()?.value;
@@ -52,8 +52,8 @@ pub fn addresses(registry: &State, name: &str) -> Option<BTreeSet<IpAddr>> {
     floating(&alone.value.resource, None).map(|address| BTreeSet::from([address]))
 }
 
-/// Every name that has addresses, in small letters, as it is on a link whose names many share: the cluster's own name
-/// comes first in each, `CLUSTER-SERVER` as in `CLUSTER-scan`.
+/// Every name that has addresses, in lower case, for a link that is shared with other hosts. Each is prefixed
+/// with the cluster's name: `CLUSTER-SERVER`, like `CLUSTER-scan`.
 #[must_use]
 pub fn on_a_link(registry: &State) -> BTreeMap<String, BTreeSet<IpAddr>> {
     let Some(settings) = &registry.settings else { return BTreeMap::new() };
@@ -63,14 +63,14 @@ pub fn on_a_link(registry: &State) -> BTreeMap<String, BTreeSet<IpAddr>> {
     let names = names.chain(registry.definitions.keys().map(ResourceName::as_str));
     let named = names.map(|name| (format!("{cluster}-{}", name.to_ascii_lowercase()), name.to_owned()));
     let access = format!("{cluster}{ACCESS}");
-    // A server, group or resource of that name has it before the cluster as a whole, as in its zone.
+    // A server, group or resource named `scan` takes precedence over the access name.
     let all = std::iter::once((access.clone(), access)).chain(named);
     all.filter_map(|(name, known)| Some((name, addresses(registry, &known)?)))
         .filter(|(_, found)| !found.is_empty())
         .collect()
 }
 
-/// An address of the cluster as a whole: on a network, and at home on no server.
+/// An access address: a floating address with a network and no home server.
 fn access(resource: &ResourceConfig) -> Option<IpAddr> {
     let ResourceKind::FloatingIp(floating) = &resource.kind else { return None };
     (floating.extras.network.is_some() && floating.extras.home.is_none()).then_some(floating.address)

@@ -1,56 +1,56 @@
-//! Rules that a test takes out, to see whether anybody notices. Only the simulator asks for that, in its own
-//! process. In programs for servers, which are built without debug assertions, every question here is
-//! answered "no" by the compiler.
+//! Injected bugs for mutation testing: each disables a safety rule, to check that the tests notice. Only the
+//! simulator enables them, in its own process. Release builds have no debug assertions, and compile every
+//! check here to `false`.
 
-/// A rule that is taken out.
+/// One injected bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Planted {
-    /// R1: a lease is counted from the grant, not from the round that a quorum answered.
+    /// R1: a lease counts from the grant, not from the round that a quorum acknowledged.
     LeaseFromGrant = 1,
-    /// R2: a grant table that is born empty takes nobody to hold a lease.
+    /// R2: a new leader assumes that no server holds a lease.
     EmptyTable,
-    /// R3: what a leader decided is handed to the next one.
+    /// R3: a leader's decisions are forwarded to the next leader.
     OldDecisions,
-    /// R4: a server that is judged is granted leases all the same.
+    /// R4: a server that is declared dead still gets grants.
     NotWithheld,
-    /// R4: a grant counts before the holder has applied what the leader had.
+    /// R4: a grant takes effect before the holder has applied the leader's log.
     NoBarrier,
     /// R5: any incarnation is granted a lease.
     AnyIncarnation,
     /// R6: a group is started without a lease.
     NoLease,
-    /// R7: a server says that it has stopped before its guard has.
+    /// R7: a server reports that it has stopped before its guard has.
     EarlyFarewell,
-    /// R8: a server whose group actors do not move is granted leases.
+    /// R8: a server whose group actors hang gets grants.
     Unhealthy,
     /// R8: a server that is behind is granted leases.
     Behind,
-    /// R9: takeover does not wait for what two clocks may drift apart.
+    /// R9: the takeover wait omits the clock margin.
     NoMargin,
     /// R9: takeover does not wait for the guard's budget.
     NoBudget,
-    /// R11: a leader believes itself.
+    /// R11: a leader does not confirm its leadership with a quorum.
     SelfMadeLeader,
-    /// R12: what a decision read may have changed.
+    /// R12: a decision is applied although what it read has changed.
     StaleReads,
-    /// R13: the wish to move is taken for the release.
+    /// R13: a release request counts as the release.
     WishIsRelease,
     /// R14: the tie-break record does not bind the other server.
     ExpiringRecord,
     /// R15: a server claims while the voters change, and the record is not narrowed before they do.
     ClaimInChange,
-    /// R13: an old owner's word counts.
+    /// R13: commands with an old epoch are accepted.
     NoEpoch,
-    /// R16: the end of the log is read first, and nothing is frozen before something is put behind it.
+    /// R16: the log's end is read, and appended to, without first shutting out the old leader.
     NoFreeze,
-    /// R17: a record that is not there is taken for "nobody has claimed".
+    /// R17: a missing record counts as unclaimed.
     BlankIsFree,
     /// R17: the record and the log may have different numbers.
     AnyNumber,
-    /// R19: a server that has exchanged nothing with the other one breaks a tie by a fence.
+    /// R19: a server that has not replicated with its peer breaks a tie by fencing.
     ColdTie,
-    /// R24: a record of another lineage counts.
+    /// R24: a record with another cluster ID is accepted.
     AnyLineage,
     /// R11: a voter acks the quorum check of a leader whose term is over.
     AckAnyTerm,
@@ -78,8 +78,8 @@ pub enum Planted {
     StartsOverLeftover,
 }
 
-/// What is taken out at once, under its name on the command line. Where two rules stand in for each
-/// other, taking out one of them harms nothing; both together do.
+/// The sets of bugs that can be injected, by their command-line names. Where two rules back each other up,
+/// only disabling both does harm.
 pub const ALL: [(&str, &[Planted]); 38] = [
     ("R1", &[Planted::LeaseFromGrant]),
     ("R2", &[Planted::EmptyTable]),
@@ -124,21 +124,21 @@ pub const ALL: [(&str, &[Planted]); 38] = [
 #[cfg(debug_assertions)]
 static SWITCHES: std::sync::atomic::AtomicU64 = std::sync::atomic::AtomicU64::new(0);
 
-/// Takes these out of this process.
+/// Injects these bugs into this process.
 #[cfg(debug_assertions)]
 pub fn plant(what: &[Planted]) {
     let bits = what.iter().fold(0, |bits, one| bits | 1 << *one as u8);
     SWITCHES.store(bits, std::sync::atomic::Ordering::Relaxed);
 }
 
-/// Whether this rule is taken out.
+/// Whether this bug is injected.
 #[cfg(debug_assertions)]
 #[must_use]
 pub fn is(what: Planted) -> bool {
     SWITCHES.load(std::sync::atomic::Ordering::Relaxed) & 1 << what as u8 != 0
 }
 
-/// Whether this rule is taken out.
+/// Whether this bug is injected.
 #[cfg(not(debug_assertions))]
 #[must_use]
 pub const fn is(_: Planted) -> bool {

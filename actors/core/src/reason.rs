@@ -1,4 +1,5 @@
-//! Why a decision came out: an enum with one sentence each, kept in the log with the decision.
+//! The reasons for decisions, which are stored in the log with them. Their `Display` texts are stored in the
+//! history, so they must be the same in every version.
 
 use std::{fmt, time::Duration};
 
@@ -16,160 +17,90 @@ pub enum Reason {
     /// The cluster has started and the group starts with it.
     ClusterStarted,
     /// An operator asked for the group to start.
-    OperatorStarted {
-        /// Who.
-        by: String,
-    },
+    OperatorStarted { by: String },
     /// An operator asked for the group to stop.
-    OperatorStopped {
-        /// Who.
-        by: String,
-    },
+    OperatorStopped { by: String },
     /// An operator asked for the group to move.
-    OperatorMoved {
-        /// Who.
-        by: String,
-    },
+    OperatorMoved { by: String },
     /// Its server is gone.
-    ServerGone {
-        /// Which.
-        server: ServerName,
-    },
+    ServerGone { server: ServerName },
     /// Its server is being shut down.
-    ServerLeaving {
-        /// Which.
-        server: ServerName,
-    },
+    ServerLeaving { server: ServerName },
     /// The cluster is being shut down.
     ClusterStopping,
     /// A resource did not start there.
-    StartFailed {
-        /// Which.
-        resource: ResourceName,
-        /// Where.
-        server: ServerName,
-    },
+    StartFailed { resource: ResourceName, server: ServerName },
     /// A resource ended there and could not be kept running.
-    ResourceFailed {
-        /// Which.
-        resource: ResourceName,
-        /// Where.
-        server: ServerName,
-    },
+    ResourceFailed { resource: ResourceName, server: ServerName },
     /// Its home server is back.
-    HomeIsBack {
-        /// Which.
-        server: ServerName,
-    },
-    /// Its owner released it and it is still wanted.
+    HomeIsBack { server: ServerName },
+    /// Its owner released it, and its desired state is still online.
     StillWanted,
     /// The configuration no longer has it, or no longer allows that server.
     NotConfigured,
-    /// A monitor found it bad there, and restarts did not mend it.
-    MonitorFound {
-        /// Which monitor.
-        monitor: MonitorName,
-        /// Where.
-        server: ServerName,
-    },
+    /// A health check failed there, and restarts did not help.
+    MonitorFound { monitor: MonitorName, server: ServerName },
     /// A resource failed too often within its interval.
-    FailedTooOften {
-        /// Which.
-        resource: ResourceName,
-        /// Where.
-        server: ServerName,
-    },
-    /// What it depends on stops or has stopped.
-    DependencyStopped {
-        /// What it depends on.
-        on: GroupName,
-    },
-    /// It comes back with what it depends on.
-    PulledUp {
-        /// What has started.
-        by: GroupName,
-    },
-    /// Something that depends on it starts.
-    NeededBy {
-        /// What.
-        group: GroupName,
-    },
+    FailedTooOften { resource: ResourceName, server: ServerName },
+    /// A dependency is stopping or has stopped.
+    DependencyStopped { on: GroupName },
+    /// It restarts with a dependency.
+    PulledUp { by: GroupName },
+    /// A dependant is starting.
+    NeededBy { group: GroupName },
     /// Its server is in none of its pools any more.
-    PoolChanged {
-        /// Which server.
-        server: ServerName,
-    },
+    PoolChanged { server: ServerName },
     /// Server pools are filled by importance.
     PoolsFilled {
         /// The pools that change.
         pools: Vec<PoolName>,
     },
-    /// A server joined, and it shares its present one with what it should avoid.
+    /// A server joined, so the group need no longer share its server with one that it should avoid.
     ServerJoined {
-        /// Which server.
         server: ServerName,
         /// What it avoids.
         avoids: GroupName,
     },
     /// The server that it is bound to has started.
-    ServerStarted {
-        /// Which.
-        server: ServerName,
-    },
+    ServerStarted { server: ServerName },
     /// A server sent no lease request for the whole takeover wait.
     LeaseRanOut {
         /// How long it has been silent.
         #[serde(with = "millis")]
         silent: Duration,
     },
-    /// The server itself said that it has stopped.
+    /// The server reported a clean stop.
     SaidSo,
     /// A server was fenced.
     Fenced {
-        /// Which.
         server: ServerName,
         /// By which devices; empty when an operator confirmed it.
         by: String,
     },
-    /// Something of the outside that a resource needs is missing there, and not elsewhere. Needs level 3
-    /// of the registry.
-    Lacks {
-        /// Which resource.
-        resource: ResourceName,
-        /// Where.
-        server: ServerName,
-    },
+    /// An external prerequisite of a resource is missing there, but not elsewhere. Needs level 3.
+    Lacks { resource: ResourceName, server: ServerName },
     /// Its server is on standby. Needs level 5 of the registry.
-    ServerOnStandby {
-        /// Which.
-        server: ServerName,
-    },
+    ServerOnStandby { server: ServerName },
     /// The time for which a server was put on standby is over. Needs level 5 of the registry.
     StandbyOver,
     /// The time for which a monitor was suspended is over. Needs level 5 of the registry.
     SuspensionOver,
     /// The instance that it promotes does not run there any more. Needs level 6 of the registry.
-    InstanceStopped {
-        /// Which.
-        on: GroupName,
-    },
-    /// What an operator said of their own command. Needs level 2 of the registry.
+    InstanceStopped { on: GroupName },
+    /// An operator's free-text reason. Needs level 2.
     #[cfg(not(feature = "level-1"))]
-    Said {
-        /// In their words.
-        text: String,
-    },
+    Said { text: String },
 }
 
 impl Reason {
-    /// An operator's own words; `None` where this program's level has none.
+    /// A free-text reason; `None` if this build's level has none.
     #[must_use]
     #[cfg(not(feature = "level-1"))]
     pub fn said(text: String) -> Option<Self> {
         Some(Self::Said { text })
     }
 
-    /// An operator's own words, of which this program's level has none.
+    /// Always `None`: this build's level has no free-text reasons.
     #[must_use]
     #[cfg(feature = "level-1")]
     pub fn said(_: String) -> Option<Self> {

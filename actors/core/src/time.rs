@@ -1,4 +1,4 @@
-//! Time as data: this crate never asks a clock.
+//! Time values. This crate never reads a clock.
 
 use std::{fmt, ops, time::Duration};
 
@@ -41,16 +41,16 @@ fn nanos(span: Duration) -> u64 {
     u64::try_from(span.as_nanos()).unwrap_or(u64::MAX)
 }
 
-/// Milliseconds since 1970, for people to read. No decision may depend on it.
+/// Milliseconds since 1970, for display. No decision may depend on it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct WallTime(pub u64);
 
 impl WallTime {
-    /// The beginning of a day, in the calendar that [`WallTime`] is written in.
+    /// Midnight UTC of a Gregorian date.
     #[must_use]
     pub fn of_date(year: u64, month: u64, day: u64) -> Self {
-        // The same algorithm the other way round: years begin in March there, so that a leap day is the last.
+        // The inverse of the algorithm in `Display`. Years begin in March, so that a leap day is the last.
         let year = year - u64::from(month <= 2);
         let (era, of_era) = (year / 400, year % 400);
         let of_year = (153 * ((month + 9) % 12) + 2) / 5 + day.saturating_sub(1);
@@ -58,13 +58,13 @@ impl WallTime {
         Self(days.saturating_sub(719_468) * 86_400_000)
     }
 
-    /// Its day, in the same words.
+    /// The date, as `2026-11-22`.
     #[must_use]
     pub fn date(self) -> String {
         self.to_string().split('T').next().unwrap_or_default().to_owned()
     }
 
-    /// Whether another clock is so far from this one that people have to know.
+    /// Whether two clocks differ enough for a warning.
     #[must_use]
     pub fn disagrees(self, other: Self) -> bool {
         self.0.abs_diff(other.0) >= 60_000
@@ -101,23 +101,19 @@ pub mod millis {
 
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-    /// Milliseconds out.
-    ///
     /// # Errors
     /// Only the serializer's own.
     pub fn serialize<S: Serializer>(span: &Duration, to: S) -> Result<S::Ok, S::Error> {
         u64::try_from(span.as_millis()).unwrap_or(u64::MAX).serialize(to)
     }
 
-    /// Milliseconds in.
-    ///
     /// # Errors
     /// Only the deserializer's own.
     pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Duration, D::Error> {
         Ok(Duration::from_millis(u64::deserialize(from)?))
     }
 
-    /// The same for one that may be missing.
+    /// The same for an `Option`.
     pub(crate) mod optional {
         use super::{Deserialize, Deserializer, Duration, Serialize, Serializer};
 

@@ -1,14 +1,13 @@
-//! Every time in the cluster, derived from one knob: `detect`.
+//! All of the cluster's timeouts, derived from one setting: `detect`.
 //!
-//! The relations between them are safety rule R9: [`Timing::check`] refuses a set in which a new
-//! owner could start before the old one has provably stopped, or in which a survivor would lose
-//! its own lease while a new leader is being elected.
+//! Their relations are safety rule R9: [`Timing::check`] refuses a set in which a new owner could start
+//! before the old one has provably stopped, or in which a survivor would lose its own lease during an
+//! election.
 //!
-//! **The clock margin.** Every server counts with its own clock, and a clock that is being slewed runs
-//! up to one twelfth (8.3 %) too slow or too fast. What the holder's side counts is lease, guard budget
-//! and what the watchdog adds: together `held`. On the slowest clock that takes `held / (1 - 1/12)` of
-//! real time; on the fastest one the leader has counted `held * (13/12) / (11/12)` by then. So it waits
-//! `held * 2/11` longer, and the budget and the watchdog count as the lease does.
+//! **The clock margin.** Each server measures with its own clock, and a slewed clock runs up to one twelfth
+//! (8.3 %) slow or fast. The holder measures the lease, the guard budget and the watchdog's share: together
+//! `held`. On the slowest clock that takes `held / (1 - 1/12)` of real time, in which the fastest clock
+//! measures `held * (13/12) / (11/12)`. The leader therefore waits `held * 2/11` longer.
 
 use std::{fmt, time::Duration};
 
@@ -19,13 +18,13 @@ use crate::{
     time::millis,
 };
 
-/// All times of a cluster. Made by [`Timing::from_detect`]; single values may be overridden.
+/// The cluster's intervals and timeouts. Made by [`Timing::from_detect`]; single values may be overridden.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Timing {
-    /// The knob: about how long a lost server goes unnoticed.
+    /// The failure detection timeout: about how long a lost server goes unnoticed.
     #[serde(with = "millis")]
     pub detect: Duration,
-    /// Between two beats on a heartbeat path, and between two lease requests.
+    /// The interval of heartbeats and of lease requests.
     #[serde(with = "millis")]
     pub beat: Duration,
     /// A path that has been silent this long is late: its peer is suspect.
@@ -34,31 +33,30 @@ pub struct Timing {
     /// A path that has been silent this long is in Error.
     #[serde(with = "millis")]
     pub path_lost: Duration,
-    /// Raft election time-out, lower end.
+    /// The minimum Raft election timeout.
     #[serde(with = "millis")]
     pub election_min: Duration,
-    /// Raft election time-out, upper end.
+    /// The maximum Raft election timeout.
     #[serde(with = "millis")]
     pub election_max: Duration,
-    /// How long a lease lasts from the sending of the round that a quorum answered.
+    /// The lease duration, from the sending of the round that a quorum acknowledged.
     #[serde(with = "millis")]
     pub lease: Duration,
-    /// What the guard has, after the lease's end, to stop everything.
+    /// The guard's time to stop everything after the lease expires.
     #[serde(with = "millis")]
     pub guard_budget: Duration,
-    /// What two servers' clocks may drift apart while a lease and what follows it are counted out.
+    /// The allowance for clock drift between two servers during the takeover wait.
     #[serde(with = "millis")]
     pub clock_margin: Duration,
-    /// The time-out of the servers' watchdogs; zero when there are none.
+    /// The servers' watchdog timeout; zero if there are no watchdogs.
     #[serde(with = "millis", default)]
     pub watchdog: Duration,
-    /// The cluster sets the knob by itself (`detect = "auto"`), and these are what it begins with or has set.
+    /// `detect = "auto"`: these are the initial or the current adaptive values.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub automatic: bool,
 }
 
-/// The largest rate at which Linux slews a clock is one twelfth, 8.3 %, on each of two servers: what the
-/// fastest counts beyond what the slowest does is two elevenths of that. See the module.
+/// Linux slews a clock by at most one twelfth, so the fastest clock measures 2/11 more than the slowest.
 const MARGIN_SHARE: (u32, u32) = (2, 11);
 
 /// The clock margin for a time that the holder counts, rounded up to whole milliseconds.
@@ -68,11 +66,11 @@ pub(crate) fn least_margin(held: Duration) -> Duration {
     Duration::from_millis(u64::try_from(nanos.div_ceil(u128::from(of) * 1_000_000)).unwrap_or(u64::MAX))
 }
 
-/// A voter that syncs its vote to a slow disk, or is in the next town, needs so long.
+/// The time that a voter needs if it syncs to a slow disk or is at a nearby site.
 const VOTE: Duration = Duration::from_millis(120);
 
 impl Timing {
-    /// Derives all times from the knob.
+    /// Derives all timeouts from `detect`.
     #[must_use]
     pub fn from_detect(detect: Duration) -> Self {
         // Whole milliseconds, as they are written and shown; the margin is rounded up.
@@ -95,8 +93,8 @@ impl Timing {
         Self { clock_margin: plain.least_clock_margin(), ..plain }
     }
 
-    /// What the cluster sets by itself (`detect = "auto"`): the same patience, with half as many beats, and leaders
-    /// replaced a little earlier for that. A smaller knob costs no more than an ordinary one does.
+    /// The timing for `detect = "auto"`: the same takeover wait with half the heartbeat rate, and a slightly
+    /// earlier election to make up for that. A low `detect` then costs no more than an ordinary one.
     #[must_use]
     pub fn automatic(detect: Duration, watchdog: Duration) -> Self {
         let percent =
@@ -120,28 +118,28 @@ impl Timing {
         self.election_max + self.election_min
     }
 
-    /// From one candidate's turn to the next one's.
+    /// The stagger between two candidates.
     #[must_use]
     pub fn election_step(&self) -> Duration {
         self.election_max.saturating_sub(self.election_min).max(Duration::from_millis(5))
     }
 
-    /// How long a vote is waited for. Who has not heard a leader for so long may stand; that others have is asked
-    /// of them.
+    /// The vote timeout. A voter that has not heard a leader for this long may stand; the others check the
+    /// same for themselves.
     #[must_use]
     pub fn vote_patience(&self) -> Duration {
         self.election_min.max(VOTE.min(self.silence() * 4 / 5))
     }
 
-    /// For how long after a round Raft itself takes its leader to be one: until then it takes entries, and gives nobody else
-    /// a vote. A far voter's answer has to come well within that.
+    /// Raft's leader lease: for this long after a round, it accepts entries and grants no vote to another
+    /// candidate. A distant voter's reply must arrive well within it.
     #[must_use]
     pub fn led(&self) -> Duration {
         self.election_max.max(self.vote_patience() + Duration::from_millis(1))
     }
 
-    /// For a server some of whose peers go by these times and some by others: the patience of the more
-    /// patient set, the beats of the faster one, and a clock margin for what comes of that.
+    /// The timing for a cluster in transition between two sets: the longer timeouts, the faster heartbeat,
+    /// and a clock margin that covers the result.
     #[must_use]
     pub fn beside(&self, other: &Self) -> Self {
         let mixed = Self {
@@ -160,14 +158,15 @@ impl Timing {
         if planted::is(Planted::WatchdogByNewTimes) {
             return Self { clock_margin: mixed.clock_margin.max(mixed.least_clock_margin()), ..mixed };
         }
-        // A longer lease lowers `watchdog_cost`, but not for a guard that goes by the other set: the margin makes up for it.
+        // A longer lease lowers `watchdog_cost`, but not for a guard that uses the other set: the margin
+        // makes up for it.
         let stop = |times: &Self| times.guard_budget + times.watchdog_cost();
         let held = mixed.held().max(mixed.lease + stop(self).max(stop(other)));
         Self { clock_margin: mixed.clock_margin.max(least_margin(held)) + (held - mixed.held()), ..mixed }
     }
 
-    /// What the holder's side counts with its own clock, from sending a request until nothing of it can
-    /// run any more.
+    /// The time that the holder measures on its own clock, from sending a request until nothing can still
+    /// run.
     fn held(&self) -> Duration {
         self.lease + self.guard_budget + self.watchdog_cost()
     }
@@ -178,16 +177,16 @@ impl Timing {
         least_margin(self.held())
     }
 
-    /// How long after a server's last grant its groups may be started elsewhere, when nobody has
-    /// confirmed that it stopped.
+    /// The time from a server's last grant until its groups may start elsewhere without confirmation that it
+    /// stopped.
     #[must_use]
     pub fn takeover_wait(&self) -> Duration {
         self.held() + self.clock_margin
     }
 
-    /// What the servers' watchdogs add to the takeover wait (R9): where the guard has failed, the reset
-    /// comes at the latest one watchdog time-out after the last petting, and petting must be allowed
-    /// for some time after each renewal, here for a quarter of the lease.
+    /// The watchdog's share of the takeover wait (R9). If the guard fails, the reset comes at most one
+    /// watchdog timeout after the last petting, which is allowed for a quarter of the lease after each
+    /// renewal.
     #[must_use]
     pub fn watchdog_cost(&self) -> Duration {
         self.watchdog.saturating_sub(self.lease * 3 / 4 + self.guard_budget)
@@ -231,35 +230,23 @@ impl Timing {
     }
 }
 
-/// A relation between two times that does not hold.
+/// A violated relation between timeouts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TimingError {
-    /// Beats closer than 5 ms cost more than they tell.
+    /// Heartbeats less than 5 ms apart cost more than they are worth.
     BeatTooShort(Duration),
-    /// A follower would stand for election between two beats.
-    ElectionWithinBeats {
-        /// The configured lower end.
-        election_min: Duration,
-        /// The configured beat.
-        beat: Duration,
-    },
-    /// Equal time-outs make followers vote against each other for ever.
-    ElectionRange {
-        /// Lower end.
-        min: Duration,
-        /// Upper end.
-        max: Duration,
-    },
+    /// A follower would start an election between two heartbeats.
+    ElectionWithinBeats { election_min: Duration, beat: Duration },
+    /// Equal timeouts cause endless split votes.
+    ElectionRange { min: Duration, max: Duration },
     /// A lease must outlast detection and two elections, else the survivors lose it (R9).
     LeaseTooShort {
-        /// The configured lease.
         lease: Duration,
         /// What it must exceed.
         needs: Duration,
     },
     /// The takeover wait would not cover two drifting clocks (R9).
     ClockMargin {
-        /// The configured margin.
         margin: Duration,
         /// The least margin for this lease and budget.
         needs: Duration,
@@ -267,12 +254,7 @@ pub enum TimingError {
     /// The guard needs at least 20 ms to stop what runs.
     GuardBudget(Duration),
     /// A path must be late before it is lost, and not before two beats were missed.
-    PathPatience {
-        /// Late after.
-        late: Duration,
-        /// Lost after.
-        lost: Duration,
-    },
+    PathPatience { late: Duration, lost: Duration },
 }
 
 impl fmt::Display for TimingError {

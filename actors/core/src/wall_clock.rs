@@ -1,70 +1,69 @@
-//! Whether a server's wall clock is led to another server's, and whose: slowly, never by a step and never back.
+//! Wall clock synchronisation for servers without NTP: picks a reference server, and slews towards it. The
+//! clock is never stepped, and never runs backwards.
 //!
-//! People read these clocks, and logs are compared by them. Leases go by others, which nobody sets; their rate changes
-//! with this one's by half a thousandth, which is far less than `clock_margin` allows for.
+//! Wall clocks matter only to operators and logs. Leases use the boot clock, whose rate this slewing changes
+//! by 0.05 %: far less than `clock_margin` allows.
 
 use std::time::Duration;
 
 use crate::{ids::ServerName, time::Timestamp};
 
-/// So many microseconds a second a clock is led, which is as the kernel does it.
+/// The kernel's slew rate, in microseconds per second.
 pub const RATE: u64 = 500;
-/// What is further off would be under way for a day and a half: people set it once.
+/// A larger offset would take more than a day to slew away, so an operator must set the clock.
 pub const FAR_US: u64 = 60_000_000;
-/// As near as nobody notices in logs.
+/// A smaller offset is not noticeable in logs.
 const NEAR_US: u64 = 2_000;
-/// So many looks at the same reference have to agree.
+/// The number of consecutive samples of one reference that must agree.
 const LOOKS: usize = 4;
-/// Clocks drift, and are led, by less than this between two looks: microseconds a second.
+/// An upper bound on drift plus slewing, in microseconds per second.
 const DRIFT: u64 = 2_000;
-/// What kept this clock may come back: it is started anew, or finds its sources again.
+/// The wait before slewing, in case a time daemon restarts or finds its sources again.
 const UNKEPT: Duration = Duration::from_secs(300);
 
 /// A server's clock.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Clock {
-    /// Whose.
     pub server: ServerName,
-    /// How far it is ahead of this server's, microseconds.
+    /// Its offset from this server's clock.
     pub ahead_us: i64,
-    /// How far that may be wrong.
+    /// The uncertainty of that offset.
     pub error_us: u64,
-    /// A program keeps it right, or its host does.
+    /// A time daemon or the hypervisor synchronises it.
     pub is_kept: bool,
-    /// It is led to that of another server.
+    /// It follows another server's clock.
     pub follows: bool,
 }
 
-/// What is known at one moment.
+/// One sample of all clocks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Look {
-    /// This server.
     pub me: ServerName,
-    /// What keeps this server's clock right already.
+    /// The name of whatever already synchronises this server's clock.
     pub keeper: Option<String>,
-    /// The clocks that are known, in the order of their servers' numbers, also this server's.
+    /// The known clocks, including this server's, ordered by server number.
     pub clocks: Vec<Clock>,
 }
 
-/// How it stands with this server's clock.
+/// The synchronisation state of this server's clock.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Standing {
-    /// Something else keeps it: it is only looked at.
+    /// Something else synchronises it, so it is only observed.
     Kept(String),
-    /// Nothing has kept it for a short while only, or the reference is not known well enough.
+    /// It has only recently become unsynchronised, or the reference has too few samples.
     Waits,
-    /// The others go by this one.
+    /// The other servers follow this clock.
     Reference,
-    /// It is as that of this server.
+    /// It is in sync with this server.
     Right(ServerName),
-    /// It is to be led on by so many microseconds, as that server's clock shows.
+    /// It is to be slewed by this many microseconds, towards that server.
     Led(ServerName, i64),
-    /// It is so many microseconds off that server's, which is too far to be led.
+    /// It is this many microseconds from that server's clock: too far to slew.
     Far(ServerName, i64),
 }
 
 impl Standing {
-    /// The server by whose clock this one goes.
+    /// The reference server that this clock follows.
     #[must_use]
     pub fn follows(&self) -> Option<&ServerName> {
         match self {
@@ -73,8 +72,8 @@ impl Standing {
         }
     }
 
-    /// By how much it is led now, microseconds: no more than is done in ten minutes, so that it ends soon where nobody
-    /// looks any more.
+    /// The adjustment to request now, in microseconds. It is limited to ten minutes of slewing, so that it
+    /// ends soon if the node stops.
     #[must_use]
     pub fn step_us(&self) -> i64 {
         const MOST: i64 = 600 * RATE.cast_signed();
@@ -84,7 +83,7 @@ impl Standing {
         }
     }
 
-    /// How long it takes still.
+    /// The remaining slewing time.
     #[must_use]
     pub fn takes(&self) -> Duration {
         match self {
@@ -96,16 +95,15 @@ impl Standing {
     }
 }
 
-/// Decides it look after look.
+/// Chooses the reference and the adjustment from successive samples.
 #[derive(Clone, Debug, Default)]
 pub struct Follower {
     unkept_since: Option<Timestamp>,
-    /// The reference as it was seen last, when, and how many looks at it have agreed.
+    /// The last sample of the reference, its time, and the number of samples that have agreed.
     last: Option<(Clock, Timestamp, usize)>,
 }
 
 impl Follower {
-    /// What follows from a look.
     pub fn on_look(&mut self, look: Look, now: Timestamp) -> Standing {
         if let Some(keeper) = look.keeper {
             *self = Self::default();
@@ -141,14 +139,14 @@ impl Follower {
     }
 }
 
-/// By whose clock the others go: the first that is kept right, else the first. Never one that goes by another's, or two
-/// could go by each other.
+/// The reference: the first synchronised clock, or else the first. Never one that follows another, which
+/// could form a cycle.
 fn reference(clocks: &[Clock]) -> Option<&Clock> {
     let mut own = clocks.iter().filter(|clock| !clock.follows);
     own.clone().find(|clock| clock.is_kept).or_else(|| own.next())
 }
 
-/// One of two clocks was set between two looks.
+/// Whether either clock was stepped between two samples.
 fn has_jumped(last: &Clock, now: &Clock, passed: Duration) -> bool {
     let drifted = u64::try_from(passed.as_micros()).unwrap_or(u64::MAX) / 1_000_000 * DRIFT;
     let known = last.error_us.saturating_add(now.error_us).saturating_add(NEAR_US);
@@ -169,7 +167,7 @@ mod tests {
         Look { me: "lala".into(), keeper: None, clocks }
     }
 
-    /// After as long as it takes until something is done, and that look.
+    /// Samples until the initial wait is over, and returns the state then.
     fn settled(clocks: &[Clock]) -> (Follower, Timestamp, Standing) {
         let (mut follower, mut now) = (Follower::default(), Timestamp(1));
         loop {
@@ -250,7 +248,7 @@ mod tests {
             let before = follows;
             for me in 0..2 {
                 let clocks = (0..2).map(|n| Clock {
-                    // The word of the other's keeper is a look late.
+                    // Each learns of the other's time daemon one sample late.
                     is_kept: n != me && round % 200 == 0,
                     follows: n != me && before[n],
                     ..clock(names[n].as_str(), offsets[n] - offsets[me])

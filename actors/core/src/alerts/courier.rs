@@ -1,55 +1,49 @@
-//! When a message is sent, and when it is tried again. A mail server that is down loses nothing: what waits stays in
-//! the registry, and after a while people are told so by the other ways.
+//! Schedules the delivery of alerts, with batching and retries. Undelivered alerts stay in the registry, so
+//! an outage of the mail server loses nothing. A lasting failure raises an alert on the other channels.
 
 use std::time::Duration;
 
 use crate::time::Timestamp;
 
-/// What happens together is told together.
+/// The batching window.
 pub const GATHER: Duration = Duration::from_secs(10);
-/// After the first failure; then twice as long each time,
+/// The first retry delay; it doubles with each failure.
 const FIRST_PAUSE: Duration = Duration::from_secs(10);
-/// and no longer than this.
 const LONGEST_PAUSE: Duration = Duration::from_secs(300);
-/// What does not get through for so long is an alert itself.
+/// A delivery that fails for this long raises an alert itself.
 const SAY_AFTER: Duration = Duration::from_secs(60);
 
-/// What happens to the messages of one outlet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// It was looked whether something waits to be told.
-    Looked {
-        /// Something does.
-        waits: bool,
-    },
-    /// People were told.
+    /// The registry was polled for undelivered alerts.
+    Looked { waits: bool },
+    /// Delivery succeeded.
     Sent,
-    /// They were not.
+    /// Delivery failed.
     Failed(String),
 }
 
-/// What is to be done.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Send what waits.
+    /// Send the pending alerts.
     Send,
-    /// Say that it does not get through.
+    /// Report that delivery keeps failing.
     SayTrouble(String),
 }
 
-/// The messages of one outlet, on the server that leads.
+/// The delivery state of one notification channel, on the leader.
 #[derive(Clone, Debug, Default)]
 pub struct Courier {
-    /// When something is sent.
+    /// When the next delivery is due.
     due: Option<Timestamp>,
     is_sending: bool,
-    /// Since when it fails, and how often it has.
+    /// The time of the first failure, and the number of failures since.
     fails: Option<(Timestamp, u32)>,
     has_said: bool,
 }
 
 impl Courier {
-    /// Something has happened. `gather` is how long this outlet waits for more.
+    /// Handles one event. `gather` is this channel's batching window.
     pub fn on(&mut self, event: Event, gather: Duration, now: Timestamp) -> Option<Action> {
         match event {
             Event::Looked { .. } if self.is_sending => None,

@@ -1,47 +1,44 @@
-//! The kinds of alerts, as one table.
+//! The table of alert kinds.
 
 use crate::registry::alerts::Severity::{self, Error, Warning};
 
-/// One kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Kind {
-    /// A stable word, by which it can be chosen.
+    /// The stable name, used in filters.
     pub word: &'static str,
-    /// How much it matters.
     pub severity: Severity,
-    /// The page about it, where its text names no other.
+    /// The error code, unless the alert's text has its own.
     pub code: &'static str,
-    /// People are told of it, unless they chose otherwise.
+    /// Whether notifications include it by default.
     pub is_told: bool,
-    /// Who notes it, and how it ends.
+    /// What raises and resolves it.
     pub source: Source,
 }
 
 /// Where alerts of a kind come from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Source {
-    /// A change of the registry, which every server has.
+    /// A registry change, which every server applies.
     Registry {
-        /// It is over once another change says so.
+        /// It stays active until another change resolves it.
         lasts: bool,
     },
-    /// An event of one server, which is called as the kind.
+    /// An event on one server, named like the kind.
     Server {
-        /// The event with which it is over; `None` for what does not last.
+        /// The event that resolves it; `None` for a one-off alert.
         ends: Option<&'static str>,
-        /// Who finds it.
         by: Finder,
     },
 }
 
-/// Which servers say something.
+/// Which servers raise an alert.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Finder {
-    /// Each for itself.
+    /// Each server, about itself.
     Each,
-    /// Each of its way to another one, which says nothing when that one is down.
+    /// Each server, about its path to a peer. Suppressed while that peer is down.
     EachOfAnother,
-    /// Whoever leads, for all.
+    /// The leader, for the whole cluster.
     Leader,
 }
 
@@ -72,7 +69,6 @@ const fn path(word: &'static str, end: &'static str, code: &'static str) -> Kind
     Kind { word, severity: Warning, code, is_told: false, source }
 }
 
-/// Every kind there is.
 pub const KINDS: &[Kind] = &[
     state("server-lost", Error, "TSK-1901", true),
     change("group-failover", Warning, "TSK-1902"),
@@ -103,13 +99,12 @@ pub const KINDS: &[Kind] = &[
     once("mirror-not-saved", Warning, "TSK-1860", false),
 ];
 
-/// The kind of this name.
 #[must_use]
 pub fn kind(word: &str) -> Option<&'static Kind> {
     KINDS.iter().find(|kind| kind.word == word)
 }
 
-/// The kind that begins or ends with an event of one server, and whether it ends.
+/// The kind that a server's event raises or resolves, and whether it resolves it.
 #[must_use]
 pub fn of_event(event: &str) -> Option<(&'static Kind, bool)> {
     KINDS.iter().find_map(|kind| match kind.source {

@@ -1,4 +1,4 @@
-//! What is told next by an outlet, and in which words.
+//! Builds the next notification for a channel: mail, webhook or program.
 
 use std::{collections::BTreeMap, fmt::Write as _, path::Path, sync::Arc, time::Duration};
 
@@ -19,28 +19,27 @@ use crate::{
     time::WallTime,
 };
 
-/// More alerts than these are not in one message.
+/// The most alerts in one message.
 const MOST: usize = 50;
-/// So long a mail server may take, a web server, and a program.
+/// The delivery timeout of each channel.
 const PATIENCE: [(Outlet, Duration); 3] = [
     (Outlet::Mail, Duration::from_secs(60)),
     (Outlet::Webhook, Duration::from_secs(30)),
     (Outlet::Programs, Duration::from_secs(30)),
 ];
 
-/// One message.
+/// One notification.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Message {
-    /// The cluster's name.
     pub cluster: String,
-    /// What happened, in a line.
+    /// A one-line summary.
     pub text: String,
-    /// What happened, the oldest first.
+    /// Oldest first.
     pub alerts: Vec<Arc<Alert>>,
 }
 
 impl Wanted {
-    /// Whether this alert is told.
+    /// Whether the alert passes this filter.
     #[must_use]
     pub fn has(&self, alert: &Alert) -> bool {
         if self.level.is_none() && self.kinds.is_empty() {
@@ -50,7 +49,7 @@ impl Wanted {
     }
 }
 
-/// What an outlet has not told yet. Programs are given one alert at a time.
+/// The alerts that a channel has not delivered yet. Programs get one alert at a time.
 #[must_use]
 pub fn next(state: &State, outlet: Outlet) -> Option<Message> {
     let settings = &state.settings.as_ref()?.value;
@@ -63,7 +62,7 @@ pub fn next(state: &State, outlet: Outlet) -> Option<Message> {
 
 impl Message {
     pub(super) fn of(cluster: &str, alerts: Vec<Arc<Alert>>) -> Self {
-        // What matters most is said first.
+        // The summary names the most severe alert.
         let first = alerts.iter().rev().max_by_key(|alert| (!alert.over, alert.severity));
         let mut text = first.map_or_else(String::new, |alert| alert.text.clone());
         if alerts.len() > 1 {
@@ -72,10 +71,10 @@ impl Message {
         Self { cluster: cluster.to_owned(), text, alerts }
     }
 
-    /// One that says nothing but that it comes.
+    /// A test notification.
     #[must_use]
     pub fn trial(cluster: &str, server: &ServerName, at: WallTime) -> Self {
-        let text = format!("this is a trial: {server} can tell you of alerts");
+        let text = format!("this is a test: {server} can send you alerts");
         let alert = Alert {
             id: 0,
             at,
@@ -91,13 +90,13 @@ impl Message {
         Self::of(cluster, vec![Arc::new(alert)])
     }
 
-    /// The number of its last alert.
+    /// The id of its last alert.
     #[must_use]
     pub fn to(&self) -> u64 {
         self.alerts.last().map_or(0, |alert| alert.id)
     }
 
-    /// What is to be done to tell it; nothing where the outlet is not configured. `json` is this message for programs.
+    /// The requests that deliver it; none if the channel is not configured. `json` is the webhook's body.
     #[must_use]
     pub fn orders(&self, settings: &ClusterSettings, outlet: Outlet, json: &str) -> Vec<LookOrder> {
         let notify = &settings.notify;
@@ -118,7 +117,7 @@ impl Message {
             text("to", &mail.to.join(" ")),
             text("subject", &format!("[{}] {}", self.cluster, self.text)),
             text("text", &self.lines()),
-            // Whoever gets it twice sees that it is the same.
+            // A resent mail has the same date and id, so duplicates can be recognised.
             text("date", &self.alerts.last().map_or_else(String::new, |alert| alert.at.to_string())),
             text("id", &format!("{}.{}", self.to(), first.map_or(0, |alert| alert.at.0))),
         ];
@@ -154,7 +153,7 @@ impl Message {
         orders
     }
 
-    /// For people who read it as a mail.
+    /// The body of the mail.
     fn lines(&self) -> String {
         let mut lines = String::new();
         for alert in &self.alerts {
@@ -164,8 +163,7 @@ impl Message {
         }
         write!(
             lines,
-            "\nHow cluster {} is now: `tasuki cluster status`. All alerts: `tasuki alert list`. What to do about a code: \
-             docs/errors.\n",
+            "\nCurrent state of cluster {}: `tasuki cluster status`. All alerts: `tasuki alert list`. Error codes: docs/errors.\n",
             self.cluster
         )
         .unwrap_or_default();
@@ -176,7 +174,7 @@ impl Message {
 fn request(webhook: &WebhookNotice, json: &str) -> LookOrder {
     let mut values = vec![text("body", json), text("status", "200-299")];
     values.extend(webhook.url.as_deref().map(|url| text("url", url)));
-    // Read as a password is: only the node has to be able to.
+    // Read like a password file: only the node needs access to it.
     values.extend(webhook.url_file.as_deref().map(|file| place("password_file", file)));
     values.extend(webhook.ca.as_deref().map(|ca| place("ca", ca)));
     order(Outlet::Webhook, "post", values, None)
@@ -201,7 +199,7 @@ fn order(outlet: Outlet, name: &str, values: Vec<(&str, Value)>, program: Option
     LookOrder { what, program, limit, for_lease: false }
 }
 
-/// What a program finds: in our words, and in those that alert agents of Pacemaker know.
+/// The environment of an alert program: Tasuki's variables, and those of Pacemaker's alert agents.
 fn environment(cluster: &str, alert: &Alert, recipient: &str) -> BTreeMap<String, String> {
     let mut parts = alert.object.splitn(2, '/');
     let (kind, name) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());

@@ -1,11 +1,11 @@
-//! What an operator should know, and whom it is told.
+//! Alerts and their notifications.
 //!
-//! | module | what it answers |
+//! | module | contents |
 //! |---|---|
-//! | [`kinds`] | which kinds of alerts there are: **a new one is a line there** |
-//! | [`noted`] | which alerts follow from a change of the registry, and which from what one server sees |
-//! | [`message`] | what is told next by an outlet, and in which words |
-//! | [`courier`] | when that is sent, and when it is tried again |
+//! | [`kinds`] | the table of alert kinds: **add a new kind there** |
+//! | [`noted`] | derives alerts from registry changes and from one server's events |
+//! | [`message`] | builds the next notification for a channel |
+//! | [`courier`] | schedules delivery and retries |
 
 pub mod courier;
 pub mod kinds;

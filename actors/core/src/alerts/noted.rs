@@ -1,7 +1,7 @@
-//! Which alerts follow from a change of the registry, and which from what one server sees.
+//! Derives alerts from registry changes and from one server's events.
 //!
-//! Every server notes the first sort for itself when it applies the change, and their numbers have to be the same
-//! everywhere: who adds a kind, or a case, waits with it for a new level of the registry.
+//! Every server derives the first sort itself when it applies the change, and ids and texts must be the same
+//! everywhere. A new kind, case or wording therefore needs a new feature level.
 
 use super::kinds::{self, Finder, Kind, Source};
 use crate::{
@@ -17,26 +17,26 @@ use crate::{
     time::WallTime,
 };
 
-/// The longest text of an alert.
+/// The longest alert text, in characters.
 const LONGEST: usize = 500;
 
-/// What a finding is about, and what there is to say.
 struct Finding {
     kind: &'static str,
     server: ServerName,
     object: String,
-    /// In so many words; with nothing, what began is over.
+    /// `Ok` raises the alert with this text; `Err` resolves it.
     text: Result<String, String>,
 }
 
-/// The alerts of a change that has just been applied, without numbers. What is over is here only where it was begun.
+/// The alerts for a change that was just applied, without ids. A resolution is included only if its alert is
+/// active.
 #[must_use]
 pub fn noted(state: &State, change: &Change) -> Vec<Alert> {
     let mut found = Vec::new();
     for key in &change.keys {
         look(state, change, key, &mut found);
     }
-    // A failure after which nothing more is tried is said once.
+    // A final failure raises one alert, not two.
     if found.iter().any(|finding| finding.kind == "group-failed" && finding.text.is_ok()) {
         found.retain(|finding| finding.kind != "resource-failed");
     }
@@ -108,7 +108,7 @@ fn look(state: &State, change: &Change, key: &Key, found: &mut Vec<Finding>) {
             };
             say("group-failed", &report.server, format!("group/{group}"), text);
         }
-        // In the words of what failed.
+        // The text comes from the failure itself.
         Key::Failures(group) => {
             if let (Some(reason), Author::Server(server)) = (&change.reason, &change.author) {
                 let text = format!("{}: {reason}", change.what);
@@ -165,7 +165,7 @@ fn look(state: &State, change: &Change, key: &Key, found: &mut Vec<Finding>) {
     }
 }
 
-/// The alert that an event of this server means, and whether it says something only while the other server is up.
+/// The alert for an event on this server, and the peer that must be up for it to be meaningful, if any.
 #[must_use]
 pub fn of_event(
     at: WallTime,
@@ -198,7 +198,7 @@ fn made(kind: &Kind, at: WallTime, server: ServerName, object: String, text: &st
     }
 }
 
-/// `TSK-1808: the copy …` names its own page.
+/// Splits a leading error code off a text such as `TSK-1808: …`.
 fn coded(text: &str) -> Option<(&str, &str)> {
     let (code, rest) = text.split_once(": ")?;
     let digits = code.strip_prefix("TSK-")?;
@@ -206,7 +206,7 @@ fn coded(text: &str) -> Option<(&str, &str)> {
 }
 
 impl Alert {
-    /// What it begins or ends, if that lasts.
+    /// The condition that it raises or resolves; `None` for a one-off alert.
     #[must_use]
     pub fn lasting(&self) -> Option<Lasting> {
         let found_by = match kinds::kind(&self.kind)?.source {
@@ -218,7 +218,7 @@ impl Alert {
         Some(Lasting { kind: self.kind.clone(), object: self.object.clone(), found_by })
     }
 
-    /// Whether both were said of the same moment.
+    /// Whether both report the same occurrence.
     #[must_use]
     pub fn is_same_as(&self, other: &Self) -> bool {
         let said = |alert: &Self| (alert.at, alert.over);
@@ -227,7 +227,7 @@ impl Alert {
                 == (&other.server, &other.kind, &other.object, &other.text)
     }
 
-    /// Whether people who look through a log should stop at it.
+    /// Whether it raises a warning or an error.
     #[must_use]
     pub fn is_bad_news(&self) -> bool {
         !self.over && self.severity >= Severity::Warning

@@ -1,4 +1,4 @@
-//! Shutdowns as stories, told to the real registry.
+//! Shutdown scenarios, run against the real registry.
 
 #![allow(clippy::unwrap_used)]
 

@@ -1,8 +1,8 @@
-//! Who may still call. A certificate says who its holder is and what they may do, and the cluster's authority has
-//! signed it; the registry says whether it is good still, and knows it by its key.
+//! Certificate validity and revocation. A certificate from the cluster's authority states its holder's name
+//! and role; the registry records, by key fingerprint, whether it is still valid.
 //!
-//! A copy of the registry may be old. What it says of a key that was revoked is true for ever, because no key comes
-//! back; a server that it does not know may be newer than the copy is.
+//! The local copy of the registry may be stale. A revocation in it is always true, because a revoked key
+//! never becomes valid again. A server that it does not know may have joined since.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,7 +17,7 @@ use crate::{
     time::WallTime,
 };
 
-/// What the holder of a person's certificate may do; each role may do what those before it may.
+/// A client's role for access control. Each role includes the permissions of those before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Role {
@@ -40,44 +40,43 @@ impl fmt::Display for Role {
 }
 
 impl Role {
-    /// From its word.
     #[must_use]
     pub fn parse(word: &str) -> Option<Self> {
         [Self::Viewer, Self::Operator, Self::Admin].into_iter().find(|role| role.to_string() == word)
     }
 }
 
-/// What the registry knows of keys. Needs level 7 of the registry.
+/// The registry's record of credentials. Needs level 7.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Access {
-    /// The key of each member that has shown it.
+    /// The key of each member that has registered one.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub members: BTreeMap<ServerName, Fingerprint>,
-    /// What people and programs outside were given.
+    /// Client certificates.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub issued: BTreeMap<Fingerprint, Issued>,
-    /// What is good no more.
+    /// Revoked keys.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub revoked: BTreeMap<Fingerprint, Revoked>,
-    /// People of whom only those certificates are good that are listed here.
+    /// Names for which only the certificates in `issued` are valid.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub only_listed_of: BTreeSet<String>,
-    /// That holds for everybody.
+    /// The same for every name.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub only_listed: bool,
     /// The newest certificate of each member. Needs level 9.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub certified: BTreeMap<ServerName, Certified>,
-    /// The newest keys, where the cluster got any since it was made. Needs level 8.
+    /// The latest key rotation, if any. Needs level 8.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keys: Option<NewKeys>,
-    /// With what people log in to the web manager who have no certificate at hand. Needs level 9.
+    /// Passwords for the web manager, by name. Needs level 9.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub passwords: BTreeMap<String, Password>,
 }
 
 impl Access {
-    /// Which member calls with this key, or will soon.
+    /// The member whose current or next key this is.
     #[must_use]
     pub fn member_with(&self, key: &Fingerprint) -> Option<&ServerName> {
         let next = self.certified.iter().map(|(server, certified)| (server, &certified.key));
@@ -85,41 +84,37 @@ impl Access {
     }
 }
 
-/// A certificate that somebody outside was given.
+/// A client certificate.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Issued {
-    /// Who.
     pub name: String,
-    /// What they may do with it.
     pub role: Role,
-    /// When it was made.
+    /// When it was issued.
     pub since: WallTime,
-    /// When it ends by itself.
+    /// Its expiry.
     pub until: WallTime,
-    /// Who made it.
+    /// Who issued it.
     pub by: Author,
 }
 
-/// How a key came to be good no more.
+/// The record of a revocation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Revoked {
-    /// Whose it was, where that is known.
+    /// The key's holder, if known.
     pub whose: Option<String>,
-    /// Since when.
     pub at: WallTime,
-    /// Who said so.
     pub by: Author,
 }
 
-/// Which certificates of people are to be good no more.
+/// The client certificates to revoke.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Which {
     /// The one with this key.
     One(Fingerprint),
-    /// All that this person has so far, also those that are not listed.
+    /// All that this name has so far, including unlisted ones.
     Of(String),
-    /// All that are not listed, now and later.
+    /// All unlisted ones, now and in future.
     Unlisted,
 }
 
@@ -133,49 +128,48 @@ impl fmt::Display for Which {
     }
 }
 
-/// What a copy of the registry says of a server that calls.
+/// A calling server's membership, according to the local copy of the registry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Known {
-    /// It is a member.
     Member,
-    /// It is none here. It may have joined after what this copy has.
+    /// Not a member in this copy. It may have joined since.
     Unknown,
-    /// It was a member, and is none any more.
+    /// Its key is revoked.
     Revoked,
 }
 
 impl State {
-    /// What is known of keys; nothing below level 7.
+    /// `None` below level 7.
     fn access(&self) -> Option<&Access> {
         self.access.as_ref().map(|item| &item.value)
     }
 
-    /// Whether a key was good once and is not any more.
+    /// Whether a key is revoked.
     #[must_use]
     pub fn has_given_up(&self, key: &Fingerprint) -> bool {
         self.access().is_some_and(|access| access.revoked.contains_key(key))
     }
 
-    /// What this copy says of a server that calls with this key.
+    /// The membership of a server that calls with this key.
     #[must_use]
     pub fn known(&self, server: &ServerName, key: &Fingerprint) -> Known {
         let access = self.access();
         if self.has_given_up(key) {
             return Known::Revoked;
         }
-        // A node that has not read anything yet cannot judge.
+        // A node with an empty registry cannot tell.
         if self.lineage.is_none() {
             return Known::Member;
         }
         match access.and_then(|access| access.members.get(server)) {
-            // Another machine may have taken the place since, or it has changed its key.
+            // Another machine may have replaced it since, or it has changed its key.
             Some(shown) if shown != key && !self.has_next_key(server, key) => Known::Unknown,
             None if self.presence(server).is_none() => Known::Unknown,
             _ => Known::Member,
         }
     }
 
-    /// Whether a person's certificate is good still, as far as this copy goes.
+    /// Whether a client certificate is still valid, according to this copy.
     #[must_use]
     pub fn admits(&self, name: &str, key: &Fingerprint) -> bool {
         self.access().is_none_or(|access| {
@@ -184,14 +178,14 @@ impl State {
         })
     }
 
-    /// Whether a listed certificate has ended by itself: a connection may be older than its end.
+    /// Whether a listed certificate has expired. A connection can outlive its certificate.
     #[must_use]
     pub fn has_ended(&self, key: &Fingerprint, at: WallTime) -> bool {
         self.access().and_then(|access| access.issued.get(key)).is_some_and(|issued| issued.until < at)
     }
 
-    /// Whether the holder of a listed certificate had better get the next one now: the last third of its time has
-    /// begun, or its authority goes soon.
+    /// Whether a listed certificate is due for renewal: it is in the last third of its lifetime, or its CA is
+    /// being replaced.
     #[must_use]
     pub fn wants_renewal(&self, key: &Fingerprint, at: WallTime) -> bool {
         let Some(access) = self.access() else { return false };
@@ -203,20 +197,20 @@ impl State {
         })
     }
 
-    /// Whether all members trust a newer authority than the one that has signed this.
+    /// Whether all members trust a newer CA than the one that signed this certificate.
     fn is_of_old_authority(&self, issued: &Issued) -> bool {
         let known = self.new_keys().and_then(|keys| keys.known);
         known.is_some_and(|known| issued.since < known)
     }
 
-    /// Whether somebody's certificate is listed.
+    /// Whether a key is listed as issued or revoked.
     #[must_use]
     pub fn lists(&self, key: &Fingerprint) -> bool {
         self.access()
             .is_some_and(|access| access.issued.contains_key(key) || access.revoked.contains_key(key))
     }
 
-    /// Whether a member has still to show its key.
+    /// Whether a member still has to register its key.
     #[must_use]
     pub fn awaits_key(&self, server: &ServerName, key: &Fingerprint) -> bool {
         let is_done =
@@ -224,13 +218,13 @@ impl State {
         self.level() >= Level::ACCESS && !self.access().is_some_and(is_done)
     }
 
-    /// Whether a member speaks for others: for its groups, and for whoever has asked it. A witness does not.
+    /// Whether a member may act for its groups and its clients. A witness may not.
     #[must_use]
     pub fn speaks_for_others(&self, server: &ServerName) -> bool {
         self.servers.get(server).is_none_or(|entry| entry.config.value.role.runs_groups())
     }
 
-    /// Whether a member may propose this: a witness says only what it is itself.
+    /// Whether a member may propose this command. A witness may only report about itself.
     #[must_use]
     pub fn may_propose(&self, from: &ServerName, command: &Command) -> bool {
         let is_about_itself = match command {

@@ -1,5 +1,5 @@
-//! Whether a server that shows a token is let in. Asked before a join is proposed, so that what is refused
-//! never reaches the log, and again by `apply`, for something may have changed meanwhile.
+//! Validates a join request. This runs before the join is proposed, so that a refused one never reaches the
+//! log, and again in `apply`, because the state may have changed.
 
 use std::cmp::Ordering;
 
@@ -9,33 +9,34 @@ use crate::{
     time::WallTime,
 };
 
-/// What somebody shows who wants to join.
+/// A request to join.
 #[derive(Clone, Copy, Debug)]
 pub struct Knock<'a> {
     /// The token's public part.
     pub token: &'a str,
     /// SHA-256 of the secret that was presented.
     pub digest: &'a str,
-    /// The server that it is to be.
+    /// The server that it joins as.
     pub server: &'a ServerName,
-    /// Who it is, where it can ask again.
+    /// Its identity, if it can retry.
     pub by: Option<&'a Joiner>,
 }
 
-/// How it is let in.
+/// The result of a valid request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Entry {
-    /// With a new place in Raft.
+    /// It gets a new Raft id.
     Anew,
-    /// It has this place already: the answer that said so was lost.
+    /// A retry after a lost reply: it already has this Raft id.
     Again(RaftId),
 }
 
 impl State {
-    /// Whether, and how, this one is let in at that time. Who has no token learns nothing of the servers.
+    /// Validates a join request at time `at`. A caller without a valid token learns nothing about the
+    /// servers.
     ///
     /// # Errors
-    /// Why not.
+    /// Why the request is refused.
     pub fn lets_in(&self, knock: &Knock<'_>, at: WallTime) -> Result<Entry, Refusal> {
         let Knock { token, digest, server, by } = *knock;
         let refused = |why| Err(Refusal::Token(why));
@@ -68,7 +69,7 @@ impl State {
         }
         let Some((gave, by)) = before else { return Ok(Entry::Anew) };
         match by.began.cmp(&gave.to.began) {
-            // What it was given before may have run, and be lost.
+            // The store with its earlier Raft id may have run, and then been lost.
             Ordering::Greater => Ok(Entry::Anew),
             Ordering::Equal if presence.is_some_and(|presence| presence.raft_id == gave.raft_id) => {
                 Ok(Entry::Again(gave.raft_id))

@@ -1,5 +1,5 @@
-//! What an operator should know: every server has the alerts of all, in one order, and keeps them after one of them
-//! was lost. Most follow from what the registry is told anyway; what only one server knows travels here.
+//! The replicated alert log. Every server has all alerts in one order, so they survive the loss of a server.
+//! Most are derived from registry changes; a server proposes those that only it can know.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -15,26 +15,23 @@ use crate::{
     time::WallTime,
 };
 
-/// The alerts that are kept.
+/// The most alerts kept.
 pub const ALERTS_LIMIT: usize = 1000;
 
-/// How much an alert matters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Severity {
-    /// Good to know.
     Info,
-    /// Something is not as it should be, and what runs goes on.
+    /// Something is wrong, but services keep running.
     Warning,
-    /// Something does not run, or nobody would take it over.
+    /// A service is down, or could not fail over.
     Error,
 }
 
 impl Severity {
-    /// All of them, the least first.
+    /// In ascending order.
     pub const ALL: [Self; 3] = [Self::Info, Self::Warning, Self::Error];
 
-    /// As people write it.
     #[must_use]
     pub fn word(self) -> &'static str {
         match self {
@@ -51,88 +48,73 @@ impl fmt::Display for Severity {
     }
 }
 
-/// One thing that an operator should know.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Alert {
-    /// Its number; zero until the registry has it.
+    /// Zero until it is in the registry.
     #[serde(default)]
     pub id: u64,
-    /// When, by the clock of who said it.
+    /// By the clock of the server that raised it.
     pub at: WallTime,
-    /// On which server.
     pub server: ServerName,
-    /// How much it matters; of an end, how much the beginning did.
+    /// A resolution has the severity of the alert that it resolves.
     pub severity: Severity,
-    /// A stable word for what happened: `server-lost`.
+    /// A stable name, such as `server-lost`.
     pub kind: String,
-    /// What it is about: `group/web`.
+    /// Its subject, such as `group/web`.
     pub object: String,
-    /// The page that says what to do.
+    /// The error code.
     pub code: String,
-    /// The sentence.
     pub text: String,
-    /// What began with an earlier alert of this kind about this object is over.
+    /// It resolves an earlier alert of this kind about this object.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub over: bool,
-    /// Who has taken note of it.
+    /// Its acknowledgement.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seen: Option<Seen>,
 }
 
-/// Who has taken note of an alert.
+/// The acknowledgement of an alert.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Seen {
-    /// Their name.
     pub by: String,
-    /// When.
     pub at: WallTime,
 }
 
-/// Something that has begun and is not over.
+/// A condition whose alert is active.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Lasting {
-    /// The kind of its alert.
     pub kind: String,
-    /// What it is about.
     pub object: String,
-    /// Who finds it so, where several may find different things.
+    /// The server that reported it, for kinds that each server reports separately.
     pub found_by: Option<ServerName>,
 }
 
-/// All alerts that are kept.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Alerts {
-    /// The number of the newest.
+    /// The id of the newest alert.
     pub last: u64,
-    /// The last [`ALERTS_LIMIT`], in the order in which the registry heard of them.
+    /// The last [`ALERTS_LIMIT`], in log order.
     pub kept: VecDeque<Arc<Alert>>,
-    /// What has begun and is not over.
+    /// The active conditions.
     pub lasting: BTreeSet<Lasting>,
-    /// How far each outlet has told them.
+    /// The id up to which each channel has delivered.
     pub told: BTreeMap<Outlet, u64>,
-    /// The change that an operator or a server asked for last.
+    /// The revision of the last [`AlertCommand`].
     pub modified: Revision,
 }
 
-/// What can happen to the alerts by themselves.
+/// An explicit change to the alerts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum AlertCommand {
-    /// A server knows something that the others cannot know.
-    Note {
-        /// What.
-        alert: Alert,
-    },
-    /// Somebody has taken note.
-    Seen {
-        /// Of which.
-        ids: BTreeSet<u64>,
-    },
-    /// The leader has told people.
+    /// A server reports something that only it can know.
+    Note { alert: Alert },
+    /// An operator acknowledges alerts.
+    Seen { ids: BTreeSet<u64> },
+    /// The leader has delivered notifications.
     Told {
-        /// By which way.
         outlet: Outlet,
-        /// Up to this alert.
+        /// The id of the last alert delivered.
         to: u64,
     },
 }
@@ -149,13 +131,12 @@ impl fmt::Display for AlertCommand {
 }
 
 impl Alerts {
-    /// Nothing was ever noted.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 
-    /// Those that somebody should look at: nobody has seen them, and they matter.
+    /// The number of unacknowledged warnings and errors.
     #[must_use]
     pub fn unseen(&self) -> usize {
         let matters =

@@ -1,8 +1,9 @@
-//! A registry that begins anew with what one server has left of the old one, because the others never come
-//! back: `tasuki cluster recover`.
+//! Forced recovery (`tasuki cluster recover`): builds a new registry from one surviving server's copy, when
+//! the others are permanently lost.
 //!
-//! Wishes go on. Facts about other servers do not, and no epoch comes again (R24, R35): nobody knows how far the
-//! others went on after this server had heard of them last, or whether the same copy was recovered before ([`floor`]).
+//! Desired state is kept, and runtime state about other servers is dropped. No epoch is reused (R24, R35),
+//! although it is unknown how far the others continued without this server, or whether the same copy was
+//! recovered before ([`floor`]).
 
 pub mod floor;
 
@@ -21,77 +22,70 @@ use crate::{
     time::WallTime,
 };
 
-/// So many changes of owner the others have not made without this server hearing of one.
+/// Epochs jump by this much: more changes of owner than the others can have made without this server.
 const LEAP: u64 = 1_000_000;
 
-/// What the server that is left finds of its copy of a volume.
+/// The state of the survivor's replica of a volume.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Left {
-    /// What its management area says.
+    /// The content of its management area.
     Copy(LocalCopy),
-    /// That cannot be read.
+    /// The management area is unreadable.
     Unusable(String),
 }
 
-/// Whether a volume can go on from the copy of the server that is left.
+/// Whether a volume can continue from the survivor's replica.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "copy", rename_all = "snake_case")]
 pub enum Standing {
-    /// It has everything that was acknowledged, as far as this registry goes.
+    /// It has every acknowledged write, according to this registry.
     Good,
-    /// Others went on without it.
+    /// Other replicas continued without it.
     Outdated {
-        /// Whose copies are good.
+        /// The servers with good replicas.
         good: BTreeSet<ServerName>,
     },
-    /// It is older than it was when the registry called it good.
+    /// The registry lists it as good, but its data is of an older generation.
     Older {
         /// The generation of its data.
         own: Generation,
-        /// That of the good copies.
+        /// The generation of the good replicas.
         known: Generation,
     },
-    /// It was being brought up to date: some of it is old and some new.
+    /// A resync was in progress: it mixes old and new data.
     Inconsistent,
     /// Its disk has failed.
     Failed,
     /// Its management area cannot be read.
-    Unusable {
-        /// Why not.
-        why: String,
-    },
-    /// This server keeps none.
+    Unusable { why: String },
+    /// This server has no replica.
     Elsewhere {
-        /// Who does.
+        /// The servers that have one.
         copies: BTreeSet<ServerName>,
     },
 }
 
-/// Who begins anew, and with what.
+/// The inputs of a forced recovery.
 #[derive(Clone, Debug)]
 pub struct Survivor {
-    /// The server.
     pub server: ServerName,
-    /// The lineage that begins.
+    /// The new cluster ID.
     pub lineage: Lineage,
-    /// Who says so.
     pub author: Author,
-    /// When.
     pub at: WallTime,
-    /// Its copies of volumes.
+    /// Its replicas.
     pub disks: BTreeMap<VolumeName, Left>,
-    /// The volumes that go on from its copy whatever that lacks.
+    /// The volumes that the operator forces to continue from its replica, whatever that lacks.
     pub by_word: BTreeSet<VolumeName>,
 }
 
-/// A registry that has begun anew.
+/// The result of a forced recovery.
 #[derive(Clone, Debug)]
 pub struct Anew {
-    /// Its content.
     pub state: State,
     /// The Raft id of its only member.
     pub raft_id: RaftId,
-    /// The generations that begin on the copies with which volumes go on.
+    /// The new generation of each volume that continues.
     pub generations: BTreeMap<VolumeName, Generation>,
 }
 
@@ -106,7 +100,7 @@ impl State {
             .collect()
     }
 
-    /// The volumes that are configured, and how this server's copies stand.
+    /// The state of this server's replica of each configured volume.
     #[must_use]
     pub fn standings(
         &self,
@@ -134,15 +128,15 @@ impl State {
         groups.chain(volumes).fold(self.retired_epoch.max(self.claims.token), Epoch::max)
     }
 
-    /// A registry that was kept, for those who go on from it. Whose copies of volumes are good by now nobody knows
-    /// (R35), and no place in Raft up to `last` comes again.
+    /// Prepares a backup for recovery: no replica counts as good any more (R35), and no Raft id up to `last`
+    /// is reused.
     #[must_use]
     pub fn long_after(mut self, last: RaftId) -> Self {
         self.volumes.values_mut().for_each(|volume| volume.value.good.clear());
         Self { last_raft_id: last, ..self }
     }
 
-    /// The highest epoch that was seen here, on disks too.
+    /// The highest epoch in this registry or on the disks.
     #[must_use]
     pub fn last_epoch(&self, disks: &BTreeMap<VolumeName, Left>) -> Epoch {
         let disks = disks.values().filter_map(|left| match left {
@@ -156,7 +150,7 @@ impl State {
 fn standing(volume: &Volume, copies: BTreeSet<ServerName>, me: &ServerName, left: Option<&Left>) -> Standing {
     let copy = match left {
         _ if !copies.contains(me) => return Standing::Elsewhere { copies },
-        None => return Standing::Unusable { why: "nobody has looked at it".to_owned() },
+        None => return Standing::Unusable { why: "it was not examined".to_owned() },
         Some(Left::Unusable(why)) => return Standing::Unusable { why: why.clone() },
         Some(Left::Copy(copy)) => copy,
     };
@@ -165,16 +159,16 @@ fn standing(volume: &Volume, copies: BTreeSet<ServerName>, me: &ServerName, left
         DiskState::Failed | DiskState::Diskless => Standing::Failed,
         _ if !volume.good.contains(me) => Standing::Outdated { good: volume.good.clone() },
         DiskState::Inconsistent => Standing::Inconsistent,
-        // A good copy hears of each generation before the next one begins.
+        // A good replica learns of each generation before the next one begins.
         _ if own.next() < known => Standing::Older { own, known },
         _ => Standing::Good,
     }
 }
 
-/// What the registry of the server that is left begins with.
+/// Builds the survivor's new registry.
 ///
 /// # Errors
-/// When the old one has no configuration in which that server is.
+/// If the old registry's configuration does not contain the survivor.
 pub fn begin_anew(old: &State, survivor: &Survivor) -> Result<Anew, Refusal> {
     let me = &survivor.server;
     let Some(config) = old.config().filter(|config| config.servers.contains_key(me)) else {
@@ -203,7 +197,7 @@ pub fn begin_anew(old: &State, survivor: &Survivor) -> Result<Anew, Refusal> {
         Reply::Applied { raft_id, .. } => raft_id.unwrap_or(state.last_raft_id),
         Reply::Refused(refusal) => return Err(refusal),
     };
-    // What comes along may need it.
+    // The state that is carried over may need the old level.
     let level =
         Item { value: old.level(), created: state.revision, modified: state.revision, at: survivor.at };
     if level.value > state.level() {
@@ -221,8 +215,8 @@ pub fn begin_anew(old: &State, survivor: &Survivor) -> Result<Anew, Refusal> {
     Ok(Anew { state, raft_id, generations })
 }
 
-/// What was wanted online or offline, what an operator has set aside, and what agents have noted for the cluster and
-/// for this server.
+/// Keeps the groups' desired state, monitor suspensions, alerts, and the agents' attributes for the cluster
+/// and this server.
 fn keep_wishes(state: &mut State, old: &State, me: &ServerName) {
     for (name, entry) in &mut state.groups {
         if let Some(before) = old.groups.get(name).filter(|before| before.config.is_some()) {
@@ -238,14 +232,14 @@ fn keep_wishes(state: &mut State, old: &State, me: &ServerName) {
         item.value.servers.retain(|server, of| server == me && !of.until_reboot);
         !item.value.is_empty()
     });
-    // As a node that starts again, and not as a cluster that does: that would want again what somebody has stopped.
+    // Treat it as a node restart, not a cluster start, which would start groups that an operator has stopped.
     if let Some(presence) = state.servers.get_mut(me).and_then(|entry| entry.presence.as_mut()) {
         (presence.value.up, presence.value.mode) = (true, ServerMode::Active);
     }
 }
 
-/// A volume goes on from this server's copy if that is good, or by an operator's word. One whose copy is neither waits,
-/// as the registry knows it. What is nowhere here is forgotten: it is formed anew.
+/// A volume continues from this server's replica if that is good or forced. Otherwise it keeps its registry
+/// state, and waits. A volume without a readable replica here is dropped, and is created again later.
 fn keep_volumes(state: &mut State, old: &State, survivor: &Survivor) -> BTreeMap<VolumeName, Generation> {
     let (me, at) = (&survivor.server, survivor.at);
     let mut generations = BTreeMap::new();

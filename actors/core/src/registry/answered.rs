@@ -1,9 +1,9 @@
-//! What was answered to the last proposals, so that one that is in the log twice acts once.
+//! Deduplicates proposals, so that one that is in the log twice takes effect once.
 //!
-//! A proposal whose connection broke is sent again over another path, and may by then reach another
-//! leader, while the first one's entry is committed all the same. The second entry would be refused,
-//! because what it read has moved on, and its proposer would be told "refused" of what is done. Or the
-//! first is refused and the second is not. So the first answer is the answer.
+//! A proposal whose connection broke is resent over another path, perhaps to another leader, although the
+//! first entry may be committed. The second entry would then be refused as stale, and the proposer told that
+//! a completed change had failed; or the first is refused and the second accepted. So the first reply is
+//! cached, and returned again.
 
 use std::collections::VecDeque;
 
@@ -12,17 +12,17 @@ use serde::{Deserialize, Serialize};
 use super::Reply;
 use crate::ids::ProposalId;
 
-/// How many answers are kept. A proposal is repeated for seconds, and only what names itself counts
-/// here; the number bounds the registry, and is not a promise that a later repetition is noticed.
+/// The most replies cached. Retries last seconds, and only proposals with an id count. This bounds the
+/// registry's size; a much later repetition may go unnoticed.
 pub const ANSWERS_LIMIT: usize = 512;
 
-/// The last answers, oldest first.
+/// The latest replies, oldest first.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Answered(VecDeque<(ProposalId, Reply)>);
 
 impl Answered {
-    /// What was answered to this proposal.
+    /// The cached reply to this proposal.
     #[must_use]
     pub fn to(&self, id: ProposalId) -> Option<&Reply> {
         self.0.iter().rev().find(|(answered, _)| *answered == id).map(|(_, reply)| reply)

@@ -1,8 +1,9 @@
-//! `apply(&mut State, Proposal) -> Reply`: total, and never fails half-way.
+//! `apply(&mut State, Proposal) -> Reply`: total and atomic.
 //!
-//! Whatever a command names, it is checked again here: an entry may have been decided on an older
-//! registry (R12), by a leader that has been replaced, or by a server that no longer owns what it
-//! speaks of. A refused command changes nothing.
+//! Every precondition is checked again here: an entry may have been decided on a stale registry (R12), by a
+//! deposed leader, or by a server that is no longer the owner. A refused command changes nothing.
+//!
+//! Any text that `apply` writes into the state must be the same in every version.
 
 use std::collections::BTreeSet;
 
@@ -68,7 +69,7 @@ fn check_and_apply(state: &mut State, proposal: &Proposal) -> Result<Reply, Refu
         return Err(state.not_yet(needs));
     }
     if let Command::Part { of, number, text } = &proposal.command {
-        // Nobody sees it yet: it is no revision.
+        // A part is not visible yet, so it gets no revision.
         let kept = Reply::Applied { revision: state.revision, raft_id: None };
         return if state.parts.add(*of, *number, text) { Ok(kept) } else { Err(Refusal::NotWhole) };
     }
@@ -81,7 +82,7 @@ fn check_and_apply(state: &mut State, proposal: &Proposal) -> Result<Reply, Refu
     state.revision = state.revision.next();
     let revision = state.revision;
     if let Command::Claim { .. } = proposal.command {
-        return Ok(Reply::Applied { revision, raft_id }); // programs come and go all day
+        return Ok(Reply::Applied { revision, raft_id }); // claims are not kept in the history
     }
     let reason = proposal.reason.as_ref().map(ToString::to_string);
     state.record(proposal.author.clone(), proposal.at, proposal.command.to_string(), reason, keys);
@@ -89,12 +90,12 @@ fn check_and_apply(state: &mut State, proposal: &Proposal) -> Result<Reply, Refu
     Ok(Reply::Applied { revision, raft_id })
 }
 
-/// One change under way. Checks come before the first write in every arm, so that a refusal
-/// leaves nothing behind.
+/// One change in progress. Every arm finishes its checks before its first write, so that a refusal changes
+/// nothing.
 struct Change<'a> {
     state: &'a mut State,
     at: WallTime,
-    /// What it touches, each once.
+    /// The keys that it touches, without duplicates.
     keys: Vec<Key>,
     seen: BTreeSet<Key>,
     raft_id: Option<RaftId>,
@@ -132,7 +133,7 @@ impl Change<'_> {
                 Ok(())
             }
             Command::SetKnob { setting } => {
-                // An operator may have set a time while this was on its way.
+                // An operator may have set a fixed `detect` while this was in flight.
                 if self.state.sets_detect() {
                     self.state.knob = Some(self.renewed(setting.clone(), Key::Knob, |s| s.knob.as_ref()));
                 }
@@ -216,7 +217,7 @@ impl Change<'_> {
             Command::MonitorReport { monitor, server, report } => {
                 self.monitor_report(monitor, server, report)
             }
-            // Whoever reads the log has put the command in its place, unless parts of it are missing.
+            // The log's reader replaces `Whole` with the reassembled command, unless parts are missing.
             Command::Part { .. } | Command::Whole { .. } => Err(Refusal::NotWhole),
         }
     }

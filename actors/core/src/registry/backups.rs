@@ -1,13 +1,13 @@
-//! When each server makes a backup of the registry by itself, and which of those it keeps.
+//! The schedule and retention of each server's automatic registry backups.
 //!
-//! One every four hours. The last three stay, and of the last two days and the last two weeks that are over, and of
-//! which there are any, the last one each. Days and weeks are those of UTC; a week begins on Monday.
+//! A backup is made every four hours. The last three are kept, and the last one of each of the two latest
+//! completed days and weeks that have any. Days and weeks are in UTC; a week begins on Monday.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::time::WallTime;
 
-/// From one to the next.
+/// The interval, in milliseconds.
 pub const EVERY: u64 = 4 * 60 * 60 * 1000;
 
 const DAY: u64 = 24 * 60 * 60 * 1000;
@@ -15,14 +15,14 @@ const LAST: usize = 3;
 const DAYS: usize = 2;
 const WEEKS: usize = 2;
 
-/// When the next one is to be made; that may be over. A backup from the future was made by a clock that was
-/// wrong, and keeps none away.
+/// When the next backup is due, which may be in the past. A backup dated in the future comes from a wrong
+/// clock, and is ignored.
 #[must_use]
 pub fn next(made: &BTreeSet<WallTime>, now: WallTime) -> WallTime {
     made.range(..=now).next_back().map_or(now, |last| WallTime(last.0.saturating_add(EVERY)))
 }
 
-/// Those that are not needed any more.
+/// The backups that can be deleted.
 #[must_use]
 pub fn superfluous(made: &BTreeSet<WallTime>, now: WallTime) -> BTreeSet<WallTime> {
     let newest = |times: &mut dyn DoubleEndedIterator<Item = &WallTime>, count| -> Vec<WallTime> {
@@ -35,7 +35,7 @@ pub fn superfluous(made: &BTreeSet<WallTime>, now: WallTime) -> BTreeSet<WallTim
     made.iter().filter(|at| !kept.contains(at)).copied().collect()
 }
 
-/// The last one of each span that is over.
+/// The last backup of each completed span.
 fn last_of_each(
     made: &BTreeSet<WallTime>,
     now: WallTime,
@@ -65,7 +65,7 @@ mod tests {
     /// Monday, 2026-12-21, 00:00.
     const MONDAY: u64 = 1_797_811_200_000;
 
-    /// Looks at these times, and answers what is there then and what was ever made.
+    /// Runs the schedule at these times; returns the backups that remain, and all that were made.
     fn look(times: impl Iterator<Item = u64>) -> (BTreeSet<WallTime>, BTreeSet<WallTime>) {
         let (mut there, mut ever) = (BTreeSet::new(), BTreeSet::new());
         for now in times.map(WallTime) {
@@ -110,8 +110,8 @@ mod tests {
     }
 
     proptest! {
-        /// What was deleted on the way is missed by nobody later: looked at from its end, the whole history keeps the
-        /// same ones. Also on a server that is off for a while, now and then.
+        /// Pruning step by step keeps the same backups as pruning the whole history at the end, even with
+        /// downtime.
         #[test]
         fn nothing_is_deleted_that_would_be_kept_later(gaps in prop::collection::vec(
             prop_oneof![9 => 1..HOUR * 5, 1 => 1..DAY * 20], 1..400,

@@ -1,11 +1,12 @@
-//! What programs share: named locks, and crews, whose members see each other come and go.
+//! Distributed locks and crews (process groups whose members see each other join and leave).
 //!
-//! A program on a server, or one that calls that server, has a claim: a place in the queue of a lock, whose first
-//! holds it, or a place in a crew. It ends when the program gives it back, when its connection to the node ends,
-//! or with the server, once its lease has provably ended (R41). Programs come and go all day: that is no history.
+//! A client holds a claim: an entry in a lock's queue, whose head holds the lock, or in a crew. The claim
+//! ends when the client releases it, when its connection to the node closes, or when that server's lease has
+//! provably expired (R41). Claims change too often to be kept in the history.
 //!
-//! A restart of the node ends its claims too, unless the holder may still be acting: a job that is being killed, or a
-//! program on another machine. Such a lock is *pinned*, and the next node releases it when that is safe.
+//! A restart of the node ends its claims too, unless the holder may still be acting: a job that is being
+//! killed, or a program on another machine. Such a lock is *pinned*, and the next node releases it when that
+//! is safe.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -22,121 +23,105 @@ use crate::{
     time::{Timestamp, WallTime},
 };
 
-/// The claims that there may be at a time: they are part of every snapshot.
+/// The most claims at a time: they are part of every snapshot.
 pub const MOST_CLAIMS: usize = 1000;
 /// The longest name of a lock or a crew, in bytes.
 pub const LONGEST_NAME: usize = 100;
-/// The most that a program may say of itself, in bytes.
+/// The longest description of a client, in bytes.
 pub const MOST_SAID: usize = 300;
 
-/// Names one claim, drawn at random.
+/// A claim's random id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct ClaimId(pub u64);
 
-/// What is claimed.
+/// The lock or crew that a claim is for.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Place {
-    /// The lock of this name.
     Lock(String),
-    /// A place in the crew of this name.
     Crew(String),
 }
 
-/// One program's place.
+/// One client's entry in a lock's queue or in a crew.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Claim {
-    /// Which.
     pub id: ClaimId,
-    /// The server whose node the program is connected to.
+    /// The server whose node the client is connected to.
     pub server: ServerName,
     /// That node's incarnation.
     pub incarnation: Incarnation,
-    /// Who runs the program.
+    /// The client's identity.
     pub by: Author,
-    /// What the program says of itself.
+    /// The client's description of itself.
     pub says: String,
-    /// Since when it waits, holds or takes part.
+    /// When the claim was made.
     pub since: WallTime,
-    /// Of who holds a lock: above those of all who held one before.
+    /// The holder's fencing token: higher than that of every earlier holder of a lock.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token: Option<Epoch>,
 }
 
-/// All of them. Shared, because the registry is copied often.
+/// All claims. The maps are shared, because the registry is cloned often.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Claims {
-    /// The last fencing token that was given out.
+    /// The last fencing token issued.
     pub token: Epoch,
-    /// Of each lock that somebody holds: the holder, and then who waits, in order.
+    /// The queue of each held lock: the holder, then the waiters in order.
     pub locks: Arc<BTreeMap<String, Vec<Claim>>>,
-    /// The members of each crew that has some, in the order in which they came.
+    /// The members of each non-empty crew, in order of joining.
     pub crews: Arc<BTreeMap<String, Vec<Claim>>>,
     /// The claims that keep their lock through a restart of their node.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub pinned: Arc<BTreeSet<ClaimId>>,
 }
 
-/// What programs do.
+/// A change to the claims.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ClaimCommand {
-    /// One wants a lock, or joins a crew.
+    /// A client requests a lock or joins a crew.
     Enter {
-        /// What it wants.
         place: Place,
-        /// How its claim is named.
         id: ClaimId,
         /// The server that it is connected to.
         server: ServerName,
         /// That node's incarnation.
         incarnation: Incarnation,
-        /// What it says of itself.
+        /// The client's description of itself.
         says: String,
     },
-    /// One gives its place back, or has gone.
-    Leave {
-        /// Where it was.
-        place: Place,
-        /// Its claim.
-        id: ClaimId,
-    },
+    /// A client releases its claim, or has disconnected.
+    Leave { place: Place, id: ClaimId },
     /// The holder may act after its node has died, so a restart of that node must not pass the lock on.
     Pin {
-        /// The lock.
         place: Place,
         /// The claim, which may still be waiting.
         id: ClaimId,
     },
 }
 
-/// Why a program does not get a place.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[serde(rename_all = "snake_case")]
 pub enum ClaimRefusal {
-    /// It cannot be called so.
+    /// The name is invalid.
     #[error(
-        "{0:?} is no name for a lock or a crew: write at most {LONGEST_NAME} bytes of letters, digits and `-_.:/@#+`"
+        "{0:?} is not a valid lock or crew name: use at most {LONGEST_NAME} bytes of letters, digits and `-_.:/@#+`"
     )]
     Name(String),
-    /// It says too much of itself.
-    #[error("a program says one line of at most {MOST_SAID} bytes of itself")]
+    #[error("the description must be one line of at most {MOST_SAID} bytes")]
     Said,
-    /// There are too many.
-    #[error("{MOST_CLAIMS} programs hold locks, wait for them or are in crews already")]
+    #[error("the limit of {MOST_CLAIMS} lock holders, waiters and crew members is reached")]
     Full,
-    /// It has ended.
-    #[error("that claim has ended already")]
+    #[error("that claim has already ended")]
     Over,
 }
 
-/// How a claim stands in the registry.
+/// A claim's state in the registry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Standing {
-    /// Not at all (any more).
     Nowhere,
-    /// So many are before it.
+    /// Waiting behind this many others.
     Waits(usize),
     /// It holds the lock.
     Holds(Epoch),
@@ -144,25 +129,25 @@ pub enum Standing {
     IsIn,
 }
 
-/// What a program may be told of its claim.
+/// The status that a client may be given for its claim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Word {
-    /// So many are before it.
     Waits(usize),
-    /// It is its own for so long, and longer if it hears so in time.
+    /// The claim is held for `span`, unless it is renewed in time.
     Yours {
         /// The fencing token of a lock.
         token: Option<Epoch>,
-        /// From now on.
+        /// Counted from now.
         span: Duration,
     },
-    /// It may be somebody else's soon, or is already.
+    /// The claim is lost: another client may hold it now or soon.
     Lost,
 }
 
 impl Standing {
-    /// What a program may be told, by its server's lease: whoever has none cannot know what the others do. What was
-    /// its own and is not for certain any more is lost, also where the lease comes back.
+    /// The status for the client, given its server's lease: without a lease the registry's copy cannot be
+    /// trusted. A claim that was held (`had`) is lost once the lease expires, even if the lease is later
+    /// renewed.
     #[must_use]
     pub fn word(self, had: bool, lease: Option<Timestamp>, now: Timestamp) -> Word {
         let span = lease.map_or(Duration::ZERO, |end| end.since(now));
@@ -179,7 +164,6 @@ impl Standing {
 }
 
 impl Place {
-    /// Its name.
     #[must_use]
     pub fn name(&self) -> &str {
         let (Self::Lock(name) | Self::Crew(name)) = self;
@@ -187,15 +171,15 @@ impl Place {
     }
 }
 
-/// Whether a program may ask for this.
+/// Validates a name and a description.
 ///
 /// # Errors
-/// What is wrong with it.
+/// The one that is invalid.
 pub fn check(place: &Place, says: &str) -> Result<(), ClaimRefusal> {
     let name = place.name();
     let plain = |c: char| c.is_alphanumeric() || "-_.:/@#+".contains(c);
     if name.is_empty() || name.len() > LONGEST_NAME || !name.chars().all(plain) {
-        // What is far too long is not kept for the answer.
+        // Truncate the name: the refusal is stored.
         return Err(ClaimRefusal::Name(name.chars().take(LONGEST_NAME).collect()));
     }
     if says.len() > MOST_SAID || says.chars().any(char::is_control) {
@@ -205,13 +189,13 @@ pub fn check(place: &Place, says: &str) -> Result<(), ClaimRefusal> {
 }
 
 impl Claims {
-    /// Whether there never was one.
+    /// Whether no claim was ever recorded.
     #[must_use]
     pub fn is_unused(&self) -> bool {
         *self == Self::default()
     }
 
-    /// Every claim with its place.
+    /// Every claim, with its lock or crew.
     pub fn all(&self) -> impl Iterator<Item = (Place, &Claim)> {
         fn of(
             places: &BTreeMap<String, Vec<Claim>>,
@@ -222,13 +206,13 @@ impl Claims {
         of(&self.locks, Place::Lock).chain(of(&self.crews, Place::Crew))
     }
 
-    /// Whether programs that are connected to this server have some.
+    /// Whether any client of this server has a claim.
     #[must_use]
     pub fn has_some(&self, server: &ServerName) -> bool {
         self.locks.values().chain(self.crews.values()).flatten().any(|claim| claim.server == *server)
     }
 
-    /// Those at one place: of a lock the holder, and then who waits.
+    /// The claims on one lock or crew; for a lock, the holder first.
     #[must_use]
     pub fn at(&self, place: &Place) -> &[Claim] {
         let found = match place {
@@ -238,7 +222,6 @@ impl Claims {
         found.map_or(&[], Vec::as_slice)
     }
 
-    /// How a claim stands.
     #[must_use]
     pub fn standing(&self, place: &Place, id: ClaimId) -> Standing {
         let all = self.at(place);
@@ -252,8 +235,8 @@ impl Claims {
         }
     }
 
-    /// The claims of a node's programs that nobody has any more. `here`: those that somebody has, or had; these are
-    /// free from then on.
+    /// This node's claims that no client owns any more. `here` maps each claim that a client has, or had, to
+    /// the time from which it may be released.
     #[must_use]
     pub fn left_behind(
         &self,
@@ -278,12 +261,11 @@ impl Claims {
         earlier.map(|(place, claim)| (place, claim.id)).collect()
     }
 
-    /// So many there are.
     fn count(&self) -> usize {
         self.locks.values().chain(self.crews.values()).map(Vec::len).sum()
     }
 
-    /// One more, behind the others. `above`: no fencing token is this low.
+    /// Appends a claim. Fencing tokens are higher than `above`.
     pub(super) fn enter(&mut self, place: &Place, claim: Claim, above: Epoch) -> Result<(), ClaimRefusal> {
         check(place, &claim.says)?;
         if self.at(place).iter().any(|other| other.id == claim.id) {
@@ -300,7 +282,7 @@ impl Claims {
         Ok(())
     }
 
-    /// One less; says whether it was there.
+    /// Removes a claim; returns whether it existed.
     pub(super) fn leave(&mut self, place: &Place, id: ClaimId, above: Epoch) -> bool {
         if !self.at(place).iter().any(|claim| claim.id == id) {
             return false;
@@ -309,7 +291,7 @@ impl Claims {
         true
     }
 
-    /// Those of a server have ended.
+    /// Removes all claims of a server.
     pub(super) fn end_of(&mut self, server: &ServerName, above: Epoch) {
         if self.has_some(server) {
             self.retain(above, |claim| claim.server != *server);
@@ -349,7 +331,7 @@ impl Claims {
         self.pass_on(above);
     }
 
-    /// The first of each queue holds the lock, under a token above all before.
+    /// Grants each lock to the head of its queue, with a new highest token.
     fn pass_on(&mut self, above: Epoch) {
         if self.locks.values().flat_map(|queue| queue.first()).all(|first| first.token.is_some()) {
             return;

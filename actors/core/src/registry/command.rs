@@ -1,4 +1,6 @@
-//! Every command that can be in the log, and what `apply` answers.
+//! The commands of the registry's log, and the replies of `apply`.
+//!
+//! The `Display` text of a command is stored in the history, so it must be the same in every version.
 
 use std::{collections::BTreeMap, fmt, time::Duration};
 
@@ -30,136 +32,108 @@ use crate::{
 
 pub use super::refusal::{ModeWord, Refusal, TokenRefusal};
 
-/// A command with who proposed it, why, and what it was computed from: one registry log entry.
+/// One registry log entry: a command with its author, its reason and the revisions that it read.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Proposal {
-    /// Names it, where it may be sent again: the second one gets the first one's answer.
+    /// An idempotency key: a repeated proposal gets the first one's reply.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id: Option<ProposalId>,
-    /// Who.
     pub author: Author,
-    /// When, by the proposer's clock; for people.
+    /// The proposer's wall clock; informational.
     pub at: WallTime,
-    /// The registry history it was meant for (R24); `None` only for the very first command.
+    /// The cluster ID that it is meant for (R24); `None` only for the first command.
     pub lineage: Option<Lineage>,
-    /// Every object the decision read, with its revision then. If one has moved on, the command is
-    /// refused (R12). Others do not matter.
+    /// Every object that the decision read, with its revision then. If one of them has changed, the command
+    /// is refused (R12).
     pub read: Vec<(Key, Revision)>,
-    /// Why.
     pub reason: Option<Reason>,
-    /// What.
     pub command: Command,
 }
 
-/// What can happen to the registry.
+/// A change to the registry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Command {
     /// The first command of a registry.
     Initialise {
-        /// Its lineage.
         lineage: Lineage,
         /// The first configuration.
         config: ClusterConfig,
-        /// The server that makes it, which gets Raft id 1.
+        /// The bootstrap server, which gets Raft id 1.
         founder: ServerName,
         /// The operator's file, as in [`Command::PushConfig`]: the registry begins at level 6 with it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         text: Option<String>,
     },
-    /// A new configuration: wishes only.
-    SetConfig {
-        /// The whole of it.
-        config: ClusterConfig,
-    },
-    /// The same, as its operator wrote it. Needs level 6 of the registry.
+    /// Replaces the configuration; runtime state is not changed.
+    SetConfig { config: ClusterConfig },
+    /// Replaces the configuration, and keeps the operator's file. Needs level 6.
     PushConfig {
-        /// The whole of it.
         config: ClusterConfig,
-        /// The file that says so, with its comments; empty when none is kept.
+        /// The file, with its comments; empty if none is kept.
         text: String,
     },
-    /// The wishes of a registry that was kept come back; facts do not (R35). Needs level 7 of the registry.
+    /// Restores the desired state from a backup, but no runtime state (R35). Needs level 7.
     Restore {
-        /// The configuration of then, the whole of it.
+        /// The backup's configuration.
         config: ClusterConfig,
-        /// The operator's file of then, as in [`Command::PushConfig`].
+        /// The backup's operator file, as in [`Command::PushConfig`].
         text: String,
-        /// What else was wanted.
+        /// The rest of the desired state.
         wishes: Wishes,
     },
-    /// A token with which one server may join.
+    /// Issues a one-time join token.
     IssueToken {
         /// Its public part.
         id: String,
         /// SHA-256 of its secret part.
         digest: String,
-        /// For this server only.
+        /// Restricts it to this server.
         server: Option<ServerName>,
-        /// Not after.
         expires: WallTime,
     },
-    /// A server joins with a token. Uses the token up, gives a new Raft id out.
+    /// A server joins: consumes the token and assigns a new Raft id.
     Join {
         /// The token's public part.
         token: String,
         /// SHA-256 of the secret that was presented.
         digest: String,
-        /// Who joins.
         server: ServerName,
     },
-    /// The same, by a server that can ask again: it gets the same place as long as it has not begun anew.
-    /// Needs level 7 of the registry.
+    /// An idempotent join: a retry by the same joiner gets the same Raft id, unless it has started over.
+    /// Needs level 7.
     JoinByKey {
         /// The token's public part.
         token: String,
         /// SHA-256 of the secret that was presented.
         digest: String,
-        /// Who joins.
         server: ServerName,
-        /// How it is known from then on.
+        /// The joiner's identity from now on.
         by: Joiner,
     },
-    /// A member that joined without it says by which key it is known. Needs level 7 of the registry.
+    /// A member that joined without a key registers it. Needs level 7.
     ShowKey {
-        /// Who.
         server: ServerName,
-        /// Which of its stores says it.
+        /// The Raft id of the data store that sends this.
         raft_id: RaftId,
-        /// Its key.
         key: Fingerprint,
     },
-    /// Somebody outside was given a certificate. Needs level 7 of the registry.
+    /// Records a client certificate. Needs level 7.
     IssueCertificate {
-        /// Its key.
         key: Fingerprint,
-        /// Who has it.
         name: String,
-        /// What they may do with it.
         role: Role,
-        /// When it ends by itself.
+        /// Its expiry.
         until: WallTime,
     },
-    /// Certificates of people are good no more. Needs level 7 of the registry.
-    Revoke {
-        /// Which.
-        which: Which,
-    },
-    /// The cluster gets new keys. Needs level 8 of the registry.
-    Keys {
-        /// What becomes of them.
-        command: KeysCommand,
-    },
-    /// Somebody gets a password for the web manager, or has none any more. Needs level 9 of the registry.
-    Password {
-        /// What becomes of it.
-        command: PasswordCommand,
-    },
-    /// The leader sets `detect`, where that is the cluster's to do. Needs level 10 of the registry.
-    SetKnob {
-        /// To what, and why.
-        setting: Setting,
-    },
+    /// Revokes client certificates. Needs level 7.
+    Revoke { which: Which },
+    /// A step of key rotation. Needs level 8.
+    Keys { command: KeysCommand },
+    /// Sets or removes a password for the web manager. Needs level 9.
+    Password { command: PasswordCommand },
+    /// The leader sets `detect`, if it is `"auto"`. Needs level 10.
+    SetKnob { setting: Setting },
     /// The leader has waited out the leases that were granted under earlier times (R9). Needs level 11 of the registry.
     ExpireLeaseBounds {
         /// For each server, the revision of the bound that was waited out.
@@ -167,288 +141,198 @@ pub enum Command {
     },
     /// A node has started and will ask for a lease (R5).
     ServerStarted {
-        /// Which server.
         server: ServerName,
-        /// Its new incarnation; above all before.
+        /// Its new incarnation, higher than all earlier ones.
         incarnation: Incarnation,
         /// The machine's boot. A new one releases what the server owned: see [`boot`](crate::membership::boot).
         boot: BootId,
     },
-    /// The leader judged an incarnation lost: its lease has provably ended (R4, R5).
+    /// The leader declares an incarnation dead: its lease has provably expired (R4, R5).
     ServerGone {
-        /// Which server.
         server: ServerName,
         /// Which incarnation; refused for any but the current one.
         incarnation: Incarnation,
     },
-    /// A server has stopped everything and given its lease back (R7).
-    ServerStopped {
-        /// Which server.
-        server: ServerName,
-        /// Which incarnation.
-        incarnation: Incarnation,
-    },
+    /// A server has stopped everything and released its lease (R7).
+    ServerStopped { server: ServerName, incarnation: Incarnation },
     /// A server should hand its groups over and stop.
-    ServerLeave {
-        /// Which.
-        server: ServerName,
-        /// What then.
-        after: AfterStop,
-    },
-    /// A server should hand its groups over, keep its vote, and be given none. Said again, the last one
-    /// holds. Needs level 5 of the registry.
+    ServerLeave { server: ServerName, after: AfterStop },
+    /// Puts a server on standby: it hands its groups over and gets no others, but keeps its vote. Repeating
+    /// the command replaces the setting. Needs level 5.
     ServerStandby {
-        /// Which.
         server: ServerName,
-        /// Until then, by the leader's clock; for good otherwise.
+        /// The end, by the leader's clock; `None` for indefinitely.
         until: Option<WallTime>,
-        /// What can run nowhere else stops too.
+        /// Also stop the groups that can run nowhere else.
         force: bool,
     },
     /// A server on standby takes groups again. Needs level 5 of the registry.
-    ServerResume {
-        /// Which.
-        server: ServerName,
-    },
+    ServerResume { server: ServerName },
     /// Run, suspend or stop the cluster as a whole.
-    SetMode {
-        /// The new mode.
-        mode: ClusterMode,
-    },
+    SetMode { mode: ClusterMode },
     /// An operator wants a group online.
     StartGroup {
-        /// Which.
         group: GroupName,
-        /// Where, when they chose.
+        /// The server, if the operator chose one.
         on: Option<ServerName>,
     },
-    /// The leader fills the server pools: the whole membership.
+    /// The leader replaces the membership of all server pools.
     FillPools {
         /// Which server is in which pool; those not named are in `Free`.
         members: BTreeMap<ServerName, PoolName>,
     },
     /// An operator wants a group offline.
     StopGroup {
-        /// Which.
         group: GroupName,
-        /// Also when that stops others that depend on it.
+        /// Even if that stops its dependants.
         #[serde(default)]
         force: bool,
     },
     /// An operator wants a group elsewhere.
     MoveGroup {
-        /// Which.
         group: GroupName,
-        /// Where; the next allowed server otherwise.
+        /// The destination; by default the next allowed server.
         to: Option<ServerName>,
-        /// Also when that stops others that depend on it.
+        /// Even if that stops its dependants.
         #[serde(default)]
         force: bool,
     },
-    /// Placement gives a group that nobody owns to a server.
+    /// Placement assigns an unowned group to a server.
     Assign {
-        /// Which.
         group: GroupName,
-        /// To whom.
         server: ServerName,
-        /// Under which epoch: one above the last.
+        /// The new epoch: one above the last.
         epoch: Epoch,
-        /// What its programs are told.
+        /// The event that its scripts are given.
         event: StartEvent,
     },
-    /// Placement wants the owner to stop a group and release it (R13: the wish to move).
+    /// Placement asks the owner to stop a group and release it. This is only a request (R13).
     Release {
-        /// Which.
         group: GroupName,
         /// The ownership that should end.
         epoch: Epoch,
-        /// Where it should go next, if chosen.
+        /// The destination, if one was chosen.
         to: Option<ServerName>,
-        /// What its programs will be told there.
+        /// The event that its scripts will be given there.
         event: StartEvent,
-        /// Whose failover is used up by this.
+        /// The failover counter to increment.
         charge: Option<Charge>,
     },
     /// The owner has stopped a group and no longer owns it (R13).
     Released {
-        /// Which.
         group: GroupName,
         /// The ownership that ended.
         epoch: Epoch,
-        /// Whose.
         server: ServerName,
     },
-    /// The owner tells what it sees.
-    Report {
-        /// Which group.
-        group: GroupName,
-        /// What.
-        report: GroupReport,
-    },
-    /// The owner used one retry up.
+    /// The owner reports a group's state.
+    Report { group: GroupName, report: GroupReport },
+    /// Counts one retry by the owner.
     CountRetry {
-        /// Which group.
         group: GroupName,
-        /// Under which epoch.
         epoch: Epoch,
-        /// Which resource.
         resource: ResourceName,
-        /// On which server.
         server: ServerName,
-        /// Of what.
         kind: FailureKind,
     },
-    /// The owner restarts what a monitor found bad, and counts it.
+    /// Counts one restart after a failed health check.
     CountRestart {
-        /// Which group.
         group: GroupName,
-        /// Under which epoch.
         epoch: Epoch,
-        /// Whose finding.
+        /// The monitor that failed.
         monitor: MonitorName,
-        /// Which resource failed by it.
+        /// The resource that is restarted.
         resource: ResourceName,
-        /// On which server.
         server: ServerName,
     },
-    /// What a server's monitor finds has changed.
-    MonitorReport {
-        /// Which monitor.
-        monitor: MonitorName,
-        /// Where.
-        server: ServerName,
-        /// What.
-        report: MonitorReport,
-    },
-    /// A monitor should not look, and what it found counts for nothing. Said again, the last one holds. Needs
-    /// level 5 of the registry.
+    /// A monitor's state on one server has changed.
+    MonitorReport { monitor: MonitorName, server: ServerName, report: MonitorReport },
+    /// Pauses a monitor; its last result no longer counts. Repeating the command replaces the setting. Needs
+    /// level 5.
     MonitorSuspend {
-        /// Which.
         monitor: MonitorName,
-        /// Until then, by the leader's clock; for good otherwise.
+        /// The end, by the leader's clock; `None` for indefinitely.
         until: Option<WallTime>,
     },
-    /// A suspended monitor looks again. Needs level 5 of the registry.
-    MonitorResume {
-        /// Which.
-        monitor: MonitorName,
-    },
-    /// A monitor should do on one server as if it had found something wrong. Needs level 5 of the registry.
-    MonitorFail {
-        /// Which.
-        monitor: MonitorName,
-        /// Where.
-        server: ServerName,
-    },
-    /// An agent notes something for others of its kind, or forgets it. Needs level 6 of the registry.
+    /// Resumes a suspended monitor. Needs level 5.
+    MonitorResume { monitor: MonitorName },
+    /// Simulates a failure of a monitor on one server. Needs level 5.
+    MonitorFail { monitor: MonitorName, server: ServerName },
+    /// An agent sets or deletes an attribute for other instances. Needs level 6.
     Note {
-        /// Under which name.
         name: String,
-        /// Of which server; of the cluster as a whole otherwise.
+        /// The server that it belongs to; `None` for a cluster-wide attribute.
         server: Option<ServerName>,
-        /// What; nothing any more otherwise.
+        /// `None` deletes it.
         value: Option<String>,
-        /// Over with this boot of the server.
+        /// It is deleted when the server reboots.
         until_reboot: bool,
     },
-    /// Something about the alerts. Needs level 8 of the registry.
-    Alerts {
-        /// What.
-        command: AlertCommand,
-    },
-    /// A resource has run long enough: its counters start again.
+    /// Raises, acknowledges or marks alerts as delivered. Needs level 8.
+    Alerts { command: AlertCommand },
+    /// A resource has been stable long enough: its failure counters are reset.
     Steady {
-        /// Which group.
         group: GroupName,
-        /// Under which epoch.
         epoch: Epoch,
-        /// Which resource.
         resource: ResourceName,
-        /// The monitors whose recovery counters start again with it.
+        /// The monitors whose recovery counters are reset with it.
         #[serde(default)]
         monitors: Vec<MonitorName>,
     },
-    /// The last rung of the ladder.
-    Finally {
-        /// Which group.
-        group: GroupName,
-        /// Under which epoch.
-        epoch: Epoch,
-        /// Which resource.
-        resource: ResourceName,
-        /// What.
-        action: FinalAction,
-    },
-    /// All tries of a resource were used up everywhere, and its owner has waited: the ladder is climbed
-    /// again from its first rung. Needs level 3 of the registry.
-    ClimbAnew {
-        /// Which group.
-        group: GroupName,
-        /// Under which epoch.
-        epoch: Epoch,
-        /// Which resource.
-        resource: ResourceName,
-    },
-    /// A server says whether something of the outside that a group needs is missing there: its owner
-    /// first, and then those that could take it. Needs level 3 of the registry.
+    /// The final action, which is the last escalation step.
+    Finally { group: GroupName, epoch: Epoch, resource: ResourceName, action: FinalAction },
+    /// A resource has used up its retries on every server, and its owner has waited: escalation restarts from
+    /// the first step. Needs level 3.
+    ClimbAnew { group: GroupName, epoch: Epoch, resource: ResourceName },
+    /// A server reports whether an external prerequisite of a group is missing there: the owner first, then
+    /// the servers that could take over. Needs level 3.
     Lacks {
-        /// Which group.
         group: GroupName,
-        /// Under which epoch.
         epoch: Epoch,
         /// Which resource needs it.
         resource: ResourceName,
-        /// Who says it.
         server: ServerName,
-        /// What is missing; nothing when all of it is there.
+        /// What is missing; `None` if nothing is.
         what: Option<String>,
     },
-    /// The leader tells what the tie-break record will say, or was found to say (R15, R17).
+    /// The leader records the intended or observed value of the tie-break record (R15, R17).
     NoteTieBreak {
-        /// The record.
         record: Record,
-        /// It was read back.
+        /// It was read back from its store.
         made: bool,
-        /// Where it is kept; empty while there is no register.
+        /// Where it is stored; empty if the tie-break keeps no record.
         #[serde(default)]
         place: String,
     },
     /// A server should be fenced.
     RequestFence {
-        /// Which.
         server: ServerName,
-        /// Which incarnation.
         incarnation: Incarnation,
-        /// Why, for people.
+        /// The reason, for operators.
         because: String,
     },
-    /// Devices were tried.
+    /// The results of fencing devices.
     FenceTried {
-        /// Whom they should fence.
         server: ServerName,
-        /// Which incarnation.
         incarnation: Incarnation,
-        /// The devices, and why they failed.
+        /// Each device, with its error if it failed.
         tried: Vec<(FenceName, Option<String>)>,
         /// No level is left.
         failed: bool,
     },
-    /// A server is off, or cut off from what it could write to: confirmed (R13).
+    /// Fencing is confirmed: the server is off, or cut off from its storage (R13).
     ServerFenced {
-        /// Which.
         server: ServerName,
-        /// Which incarnation.
         incarnation: Incarnation,
         /// The devices that confirmed it; none when an operator did.
         by: Vec<FenceName>,
     },
-    /// The guard of a server has armed a watchdog: one that is gone cannot keep its machine running.
+    /// A server's guard has armed a watchdog, which resets the machine if the guard dies.
     WatchdogArmed {
-        /// Whose.
         server: ServerName,
-        /// Which incarnation tells it (R5).
+        /// The incarnation that reports it (R5).
         incarnation: Incarnation,
-        /// The machine is reset when it was not petted for so long.
+        /// The watchdog's timeout.
         #[serde(with = "millis")]
         timeout: Duration,
     },
@@ -459,28 +343,22 @@ pub enum Command {
         /// Replaces its previous report; empty once everything has stopped.
         leftovers: Leftovers,
     },
-    /// A member that keeps the registry says what its program reads.
+    /// A member with a copy of the registry announces its version and feature level.
     Announce {
-        /// Who.
         server: ServerName,
-        /// Which incarnation tells it (R5); zero of a witness.
+        /// The incarnation that reports it (R5); zero for a witness.
         incarnation: Incarnation,
-        /// What.
         speaks: Spoken,
     },
-    /// All members read this level: from here on entries may need it.
+    /// Every member supports this level, so entries may now require it.
     RaiseLevel {
-        /// The level; above the present one.
+        /// Higher than the current level.
         level: Level,
     },
-    /// A fenced server's devices let it in again.
-    FenceLifted {
-        /// Which.
-        server: ServerName,
-    },
-    /// A server that is down leaves the cluster for good: its store's place in Raft is given up.
+    /// A fenced server has been unfenced.
+    FenceLifted { server: ServerName },
+    /// Removes a server that is down from the cluster, and retires its Raft id.
     RemoveServer {
-        /// Which.
         server: ServerName,
         /// The configuration without it.
         config: ClusterConfig,
@@ -488,59 +366,44 @@ pub enum Command {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         text: Option<String>,
     },
-    /// Something happens to a mirrored volume (R25).
-    Volume {
-        /// Which.
-        volume: VolumeName,
-        /// What.
-        command: VolumeCommand,
-    },
-    /// A program wants a lock or joins a crew, or gives its place back. Needs level 8 of the registry.
-    Claim {
-        /// What.
-        command: ClaimCommand,
-    },
+    /// Changes a mirrored volume's state (R25).
+    Volume { volume: VolumeName, command: VolumeCommand },
+    /// Changes a claim on a lock or a crew. Needs level 8.
+    Claim { command: ClaimCommand },
     /// An operator resets a group's counters.
-    ResetFailures {
-        /// Which group.
-        group: GroupName,
-    },
+    ResetFailures { group: GroupName },
     /// A part of a command that is too large for one entry: see [`parts`](super::parts). Changes nothing yet.
     /// Needs level 7 of the registry.
     Part {
         /// The attempt that it belongs to.
         of: ProposalId,
-        /// Which part, counted from 0.
+        /// Its index, from 0.
         number: u32,
-        /// What stands there.
         text: String,
     },
-    /// The command that has come in parts. Needs level 7 of the registry.
+    /// Applies the command that arrived in parts. Needs level 7.
     Whole {
         /// The attempt that they belong to.
         of: ProposalId,
     },
 }
 
-/// Whose failover a release uses up.
+/// The failover counter that a release increments.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Charge {
-    /// A resource's.
     Resource(ResourceName),
-    /// A monitor's.
     Monitor(MonitorName),
 }
 
-/// What `apply` answers.
+/// The result of `apply`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Reply {
     /// Accepted as this revision.
     Applied {
-        /// The revision.
         revision: Revision,
-        /// The Raft id that a [`Command::Join`] gave out.
+        /// The Raft id that a [`Command::Join`] assigned.
         raft_id: Option<RaftId>,
     },
     /// Refused; nothing changed.

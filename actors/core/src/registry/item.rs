@@ -1,4 +1,4 @@
-//! An object of the registry, with who changed it when.
+//! Registry objects with their revisions, and the entries of the history.
 
 use std::fmt;
 
@@ -13,13 +13,11 @@ use crate::{
 /// A value and its last change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Item<T> {
-    /// The value.
     pub value: T,
-    /// The revision that made it.
+    /// The revision that created it.
     pub created: Revision,
-    /// The revision that changed it last: what a decision names (R12).
+    /// The revision that last changed it, which a decision cites (R12).
     pub modified: Revision,
-    /// When that was.
     pub at: WallTime,
 }
 
@@ -48,16 +46,13 @@ impl fmt::Display for Author {
 /// One accepted change, as `registry history` shows it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Change {
-    /// Its number.
     pub revision: Revision,
-    /// Who.
     pub author: Author,
-    /// When, by the clock of who proposed it.
+    /// By the proposer's clock.
     pub at: WallTime,
-    /// The command in a few words.
+    /// The command's `Display` text.
     pub what: String,
     /// Why, when it came from a decision.
     pub reason: Option<String>,
-    /// The objects it touched.
     pub keys: Vec<Key>,
 }

@@ -9,13 +9,13 @@ use crate::ids::{GroupName, MonitorName, PoolName, ResourceName, ServerName, Typ
 /// Names one object of the registry. Written as a path: `groups/web/ownership`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Key {
-    /// `cluster/settings`: wishes for the cluster as a whole.
+    /// `cluster/settings`: cluster-wide configuration.
     Settings,
     /// `cluster/mode`: running, suspended or shutting down.
     Mode,
-    /// `cluster/config`: the configuration as a whole, for what is computed from all of it.
+    /// `cluster/config`: the whole configuration, for decisions that read all of it.
     Configuration,
-    /// `cluster/level`: how much of the registry's vocabulary is in use.
+    /// `cluster/level`: the feature level.
     Level,
     /// `servers/NAME/config`
     ServerConfig(ServerName),
@@ -23,27 +23,27 @@ pub enum Key {
     Presence(ServerName),
     /// `servers/NAME/fencing`: its last fencing.
     Fencing(ServerName),
-    /// `servers/NAME/standby`: whether it is to be empty, and until when.
+    /// `servers/NAME/standby`: whether it is on standby, and until when.
     Standby(ServerName),
-    /// `cluster/tie_break`: what was committed of the tie-break record.
+    /// `cluster/tie_break`: the committed note about the tie-break record.
     TieBreak,
-    /// `cluster/access`: which keys may still call.
+    /// `cluster/access`: valid and revoked credentials.
     Access,
-    /// `cluster/detect`: what the cluster has set it to, while that is its own to set.
+    /// `cluster/detect`: the current value of `detect = "auto"`.
     Knob,
-    /// `cluster/alerts`: what operators should know.
+    /// `cluster/alerts`
     Alerts,
     /// `groups/NAME/config`
     GroupConfig(GroupName),
-    /// `groups/NAME/target`: wanted online or offline.
+    /// `groups/NAME/target`: the desired state, online or offline.
     Target(GroupName),
-    /// `groups/NAME/ownership`: who runs it, under which epoch.
+    /// `groups/NAME/ownership`: its owner and epoch.
     Ownership(GroupName),
-    /// `groups/NAME/report`: what its owner saw last.
+    /// `groups/NAME/report`: the state that its owner last reported.
     Report(GroupName),
-    /// `groups/NAME/failures`: what the recovery ladder counts.
+    /// `groups/NAME/failures`: its failure counters.
     Failures(GroupName),
-    /// `groups/NAME/facts`: what is remembered of its resources' starts and stops.
+    /// `groups/NAME/facts`: the start and stop history of its resources.
     Facts(GroupName),
     /// `types/NAME`: a resource type that a user added.
     Type(TypeName),
@@ -55,15 +55,15 @@ pub enum Key {
     Definition(ResourceName),
     /// `monitors/NAME/config`
     MonitorConfig(MonitorName),
-    /// `monitors/NAME/suspended`: whether an operator has it not look, and until when.
+    /// `monitors/NAME/suspended`: whether it is paused, and until when.
     MonitorSuspension(MonitorName),
-    /// `monitors/NAME/failed`: where an operator said last that it finds something wrong.
+    /// `monitors/NAME/failed`: the server of the last simulated failure.
     MonitorFailure(MonitorName),
-    /// `monitors/NAME/reports`: what the servers found.
+    /// `monitors/NAME/reports`: its result on each server.
     MonitorReports(MonitorName),
-    /// `volumes/NAME`: epoch, owner and good copies of a mirrored volume.
+    /// `volumes/NAME`: epoch, owner and up-to-date replicas of a mirrored volume.
     Volume(VolumeName),
-    /// `notes/NAME`: what agents note for each other.
+    /// `notes/NAME`: attributes that agents share.
     Note(String),
     /// `tokens/ID`: a one-time token for a server that wants to join.
     Token(String),
@@ -105,10 +105,10 @@ impl fmt::Display for Key {
     }
 }
 
-/// A path that names nothing in the registry.
+/// A path that is not a registry key.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{0:?} names no registry key; keys look like cluster/settings, cluster/mode, \
+    "{0:?} is not a registry key; keys look like cluster/settings, cluster/mode, \
      cluster/config, cluster/level, cluster/pools, cluster/tie_break, cluster/access, cluster/alerts, \
      cluster/detect, \
      servers/NAME/{{config,presence,fencing,standby}}, \

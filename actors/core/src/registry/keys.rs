@@ -1,8 +1,9 @@
-//! New keys for a cluster that runs: a second authority, and a second key for heartbeats, beside the first.
+//! Online key rotation: a second certificate authority (CA) and heartbeat key are introduced beside the
+//! first.
 //!
-//! Everybody trusts both before anybody shows what is new, and everybody shows what is new before the old is trusted
-//! no more. In between people and programs outside get certificates of the new authority: only an operator knows when
-//! they all have them, and says so ([`KeysCommand::Finish`]).
+//! Every member trusts both before any uses the new ones, and every member uses the new ones before the old
+//! ones are distrusted. In between, clients get certificates from the new CA. Only an operator knows when all
+//! have one, and confirms it with [`KeysCommand::Finish`].
 
 use std::{collections::BTreeSet, fmt};
 
@@ -14,17 +15,17 @@ use crate::{
     time::WallTime,
 };
 
-/// How far new keys have come, in the whole cluster or with one member.
+/// The progress of a rotation, in the cluster or on one member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Stage {
-    /// They are trusted beside the old ones, and used for nothing: some members do not have them.
+    /// The new keys are trusted but unused: some members do not have them yet.
     Taken,
-    /// All members trust them: people get certificates of the new authority. Servers show what they showed.
+    /// All members trust them, and the new CA issues client certificates. Servers still use the old keys.
     Known,
-    /// Servers use them. The old ones are trusted still.
+    /// Servers use them. The old keys are still trusted.
     Shown,
-    /// The old ones are good for nothing.
+    /// The old keys are no longer trusted.
     Alone,
 }
 
@@ -39,71 +40,62 @@ impl fmt::Display for Stage {
     }
 }
 
-/// The newest keys, and who has them. The keys themselves are on the servers.
+/// The state of the latest rotation. The keys themselves are stored on the servers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewKeys {
     /// The digest of the new authority's certificate.
     pub authority: Fingerprint,
-    /// Since when there are any.
+    /// When the rotation began.
     pub since: WallTime,
-    /// Who wanted them.
+    /// Who began it.
     pub by: Author,
-    /// Who trusts them.
+    /// The members that trust the new keys.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub taken: BTreeSet<ServerName>,
-    /// Since when all do: what people were given before is signed by the old authority.
+    /// Since when all members trust them. Client certificates issued earlier are signed by the old CA.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub known: Option<WallTime>,
-    /// Everybody outside has what they need.
+    /// An operator has confirmed that all clients have new certificates.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub finish: bool,
-    /// Who uses them.
+    /// The members that use the new keys.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub shown: BTreeSet<ServerName>,
 }
 
-/// What becomes of keys. Needs level 8 of the registry.
+/// A step of key rotation. Needs level 8.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum KeysCommand {
-    /// A server has made new ones, and keeps them now. Those that were begun and not finished are forgotten.
+    /// A server has generated and stored new keys. An unfinished rotation is abandoned.
     Begin {
         /// The digest of the new authority's certificate.
         authority: Fingerprint,
-        /// Which server.
         server: ServerName,
     },
-    /// A member has come so far with them.
+    /// A member has reached this stage.
     Have {
         /// The digest of the authority's certificate.
         authority: Fingerprint,
-        /// Which member.
         server: ServerName,
-        /// How far.
         stage: Stage,
     },
-    /// Everybody outside has a certificate of the new authority: servers change over.
+    /// All clients have certificates from the new CA: servers switch to it.
     Finish {
         /// The digest of its certificate.
         authority: Fingerprint,
     },
-    /// A member has this certificate, or gets it now: it is known by its key from here on, and for a while by the one of
-    /// before. Needs level 9.
+    /// Records a member's current or next certificate. Its key is accepted from now on, and the previous key
+    /// for a while longer. Needs level 9.
     Certify {
-        /// Which member.
         server: ServerName,
         /// The key of the certificate.
         key: Fingerprint,
-        /// When that ends.
+        /// The certificate's expiry.
         until: WallTime,
     },
-    /// A member calls with the key of its newest certificate only: the one of before is good for nothing. Needs level 9.
-    Uses {
-        /// Which member.
-        server: ServerName,
-        /// That key.
-        key: Fingerprint,
-    },
+    /// A member now uses only the key of its newest certificate: the previous key is revoked. Needs level 9.
+    Uses { server: ServerName, key: Fingerprint },
 }
 
 impl fmt::Display for KeysCommand {
@@ -123,17 +115,16 @@ impl fmt::Display for KeysCommand {
     }
 }
 
-/// The keys of one member: those that it has, and while they change also the next ones.
+/// One member's keys: the current set, and during a rotation the next.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Held<K> {
-    /// The older ones.
     pub first: K,
-    /// The newer ones, and how far it has come with them.
+    /// The next set, and this member's stage.
     pub second: Option<(K, Stage)>,
 }
 
 impl<K: Clone> Held<K> {
-    /// What it uses itself.
+    /// The keys that the member itself uses.
     pub fn used(&self) -> &K {
         match &self.second {
             Some((second, stage)) if *stage >= Stage::Shown => second,
@@ -141,7 +132,7 @@ impl<K: Clone> Held<K> {
         }
     }
 
-    /// What people are given certificates of.
+    /// The keys that sign client certificates.
     pub fn for_people(&self) -> &K {
         match &self.second {
             Some((second, stage)) if *stage >= Stage::Known => second,
@@ -149,7 +140,7 @@ impl<K: Clone> Held<K> {
         }
     }
 
-    /// What it trusts; what it uses itself comes first.
+    /// The trusted keys; those in use come first.
     pub fn trusted(&self) -> Vec<&K> {
         let mut all: Vec<&K> = [Some(&self.first), self.second.as_ref().map(|(second, _)| second)]
             .into_iter()
@@ -161,14 +152,13 @@ impl<K: Clone> Held<K> {
         all
     }
 
-    /// With new ones. Those before them that are in use take the place of the oldest; those that never were are
-    /// forgotten.
+    /// Adds new keys. The set in use becomes the first, and the other one is dropped.
     #[must_use]
     pub fn take(&self, new: K) -> Self {
         Self { first: self.used().clone(), second: Some((new, Stage::Taken)) }
     }
 
-    /// A stage further.
+    /// Advances to a stage.
     #[must_use]
     pub fn go(&self, to: Stage) -> Self {
         match &self.second {
@@ -181,27 +171,26 @@ impl<K: Clone> Held<K> {
     }
 }
 
-/// What a member does next about keys.
+/// A member's next step in a rotation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Next {
-    /// Nothing: it has come as far as it may.
     Nothing,
-    /// It lacks them: a server that has them gives them to it.
+    /// Fetch the new keys from a server that has them.
     Take,
-    /// It goes on to this stage.
+    /// Advance to this stage.
     Go(Stage),
-    /// The others do not know yet how far it has come.
+    /// Report this stage to the registry.
     Say(Stage),
 }
 
 impl State {
-    /// The newest keys, where the cluster has got any since it was made.
+    /// The latest rotation, if there ever was one.
     #[must_use]
     pub fn new_keys(&self) -> Option<&NewKeys> {
         self.access.as_ref().and_then(|access| access.value.keys.as_ref())
     }
 
-    /// Members that do not trust the new keys, or do not use them, yet.
+    /// The members that have not reached this stage: trusting the new keys, or using them.
     #[must_use]
     pub fn without_keys(&self, stage: Stage) -> Vec<ServerName> {
         let Some(keys) = self.new_keys() else { return Vec::new() };
@@ -210,7 +199,7 @@ impl State {
         members.filter(|(name, _)| !have.contains(*name)).map(|(name, _)| name.clone()).collect()
     }
 
-    /// How far every member may go with them.
+    /// The stage to which every member may advance.
     #[must_use]
     pub fn stage_of_keys(&self) -> Option<Stage> {
         let keys = self.new_keys()?;
@@ -222,7 +211,7 @@ impl State {
         })
     }
 
-    /// What a member does next that holds these, each known by its authority.
+    /// The next step of a member that holds these keys, each set identified by its CA.
     #[must_use]
     pub fn next_with_keys(&self, member: &ServerName, held: &Held<Fingerprint>) -> Next {
         let (Some(keys), Some(may)) = (self.new_keys(), self.stage_of_keys()) else { return Next::Nothing };

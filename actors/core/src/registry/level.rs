@@ -1,28 +1,16 @@
-//! Which words may stand in the registry: its level, while servers of several versions share it.
+//! Feature levels, which let servers of different versions share the registry during a rolling upgrade.
 //!
-//! A log entry is read by every member, also by one that is started again much later with the
-//! version that it has. So nothing is written that a member cannot read:
+//! Every member reads every log entry, even a member that restarts much later with an old version. Nothing
+//! may therefore be written that some member cannot read:
 //!
-//! 1. every program has a level, the highest whose words it knows ([`KNOWN`]), and says it at each
-//!    start ([`Command::Announce`]);
-//! 2. the leader raises the registry's level once all members have announced a higher one
-//!    ([`next_level`], [`Command::RaiseLevel`]); it never falls;
-//! 3. what needs a higher level than the registry has ([`needs`]) is refused by whoever would propose
-//!    it, by the leader before it is in the log, and by `apply`.
+//! 1. each version supports levels up to [`KNOWN`], and announces that at each start ([`Command::Announce`]);
+//! 2. the leader raises the registry's level once all members have announced a higher one ([`next_level`],
+//!    [`Command::RaiseLevel`]); it is never lowered;
+//! 3. a command that [`needs`] a higher level is refused by its proposer, by the leader before it enters the
+//!    log, and by `apply`.
 //!
-//! Who adds a command, a reason, a refusal, or a field of what they carry, adds a level, and says
-//! here what needs it; the matches below have no wildcard, so that nobody forgets a variant.
-//! Level 2: an operator's own words for what they do ([`Reason::Said`]). Level 3: patience: the ladder is
-//! climbed anew after a pause, what a group lacks of the outside, and what a changed group still holds.
-//! Level 4: resources of types that are tables ([`ResourceKind::Typed`](crate::config::ResourceKind)), for
-//! every such type, and monitors of kinds that only who looks knows. Level 5: servers on standby,
-//! monitors in an operator's hand, limits of programs and what they do when a server is back. Level 6: agents
-//! with roles, addresses that know their home, and the operator's own text of the configuration. Level 7: who
-//! may still call, changes that come in parts, and wishes that come back from a backup. Level 8: what people and
-//! programs share: alerts that somebody has seen, named groups and locks, and a second authority. Level 9: what
-//! somebody proves who they are with: certificates of members that end, and passwords for the web manager. Level 10:
-//! a `detect` that the cluster sets itself. Level 11: what an incarnation may still do after it was lost, such as its
-//! leftover resources.
+//! A new command, reason, refusal or field needs a new level, declared here and described on its constant of
+//! [`Level`]. The matches below have no wildcard, so that no variant is forgotten.
 
 use std::{collections::BTreeSet, fmt};
 
@@ -35,42 +23,42 @@ use crate::{
     reason::Reason,
 };
 
-/// How much of the registry's vocabulary is known, or used.
+/// A feature level of the registry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Level(pub u32);
 
 impl Level {
-    /// What every version knows, and what a registry has that says nothing.
+    /// Supported by every version; the level of a registry that records none.
     pub const BASE: Self = Self(1);
-    /// With an operator's own words.
+    /// Free-text reasons from operators (`Reason::Said`).
     pub const OWN_WORDS: Self = Self(2);
-    /// With what lets a group wait, and be tried again.
+    /// Escalation that restarts after a pause, missing external prerequisites, and resources that a
+    /// reconfigured group still holds.
     pub const PATIENCE: Self = Self(3);
-    /// With resources that are kept as their type's table says.
+    /// Table-defined resource types ([`ResourceKind::Typed`](crate::config::ResourceKind)) and monitor kinds.
     pub const TYPES: Self = Self(4);
-    /// With what an operator sets aside for a while: servers on standby, and suspended monitors; and with limits of
-    /// programs.
+    /// Standby servers, suspended monitors and simulated failures, limits of programs, and their actions when
+    /// a server returns.
     pub const SET_ASIDE: Self = Self(5);
-    /// With agents that have roles, addresses away from home, and the configuration as the operator wrote it.
+    /// Promotable agents, addresses with a home server, and the operator's original configuration text.
     pub const ROLES: Self = Self(6);
-    /// With who may still call, with changes that come in parts, and with wishes that come back from a backup.
+    /// Credential tracking and revocation, multi-part commands, and restoring from a backup.
     pub const ACCESS: Self = Self(7);
-    /// With what people and programs share: alerts that somebody has seen, named groups and locks, and a second
-    /// authority beside the first.
+    /// Alerts, locks and crews, and CA rotation.
     pub const SHARED: Self = Self(8);
-    /// With certificates of members that end, keys of theirs that change, and passwords for the web manager.
+    /// Member certificates that expire, member key changes, and passwords for the web manager.
     pub const CREDENTIALS: Self = Self(9);
-    /// With a `detect` that the cluster sets itself, and members that stand for election in turn.
+    /// Adaptive `detect`, and staggered elections.
     pub const KNOB: Self = Self(10);
-    /// With what an incarnation may still do after it was lost.
+    /// What a lost incarnation may still do: lease bounds, leftover resources and pinned locks.
     pub const INCARNATIONS: Self = Self(11);
 }
 
-/// The highest level that this program knows.
+/// The highest level that this version supports.
 #[cfg(not(feature = "level-1"))]
 pub const KNOWN: Level = Level::INCARNATIONS;
-/// The highest level that this program knows.
+/// The highest level that this version supports.
 #[cfg(feature = "level-1")]
 pub const KNOWN: Level = Level::BASE;
 
@@ -86,18 +74,17 @@ impl fmt::Display for Level {
     }
 }
 
-/// What a member's program says of itself at its start.
+/// The version and feature level that a member announces at its start.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Spoken {
-    /// The highest level that it reads, or lower, where it is held back so that the older version
-    /// can be started again.
+    /// The highest level that it supports, or a lower one if it is held back to allow a downgrade.
     pub level: Level,
-    /// Its version, for people.
+    /// Informational.
     pub version: String,
 }
 
 impl Spoken {
-    /// This program, which reads all that it knows.
+    /// This build, at its highest level.
     #[must_use]
     pub fn here(version: impl Into<String>) -> Self {
         Self { level: KNOWN, version: version.into() }
@@ -116,7 +103,7 @@ fn of_command(command: &Command) -> Level {
         Command::PushConfig { config, .. } | Command::RemoveServer { config, .. } => {
             of_config(config).max(Level::ROLES)
         }
-        // The first configuration is written before anybody can have said what they read.
+        // The first configuration is written before any member has announced a level.
         Command::Initialise { .. }
         | Command::IssueToken { .. }
         | Command::Join { .. }
@@ -178,12 +165,12 @@ fn of_command(command: &Command) -> Level {
     }
 }
 
-/// What stands in a configuration.
+/// The level that a configuration needs.
 #[must_use]
 pub fn of_config(config: &ClusterConfig) -> Level {
     let monitors = config.monitors.values().map(|monitor| monitor.kind.level());
     let resources = config.all_resources().map(|resource| resource.kind.level());
-    // Members of before know one promoted instance, in a group.
+    // Older members support only one promoted instance, in a group.
     let promoters = config.resources.values().filter(|alone| alone.resource.kind.promotes().is_some());
     let promoters = promoters.map(|_| Level::ACCESS);
     let notices = (!config.settings.notify.is_empty()).then_some(Level::SHARED);
@@ -199,7 +186,7 @@ impl FailureKind {
         }
     }
 
-    /// The same in the words of a registry of that level.
+    /// The nearest kind that exists at `level`.
     #[must_use]
     pub fn at(self, level: Level) -> Self {
         if self.level() <= level { self } else { Self::Start }
@@ -254,13 +241,12 @@ fn of_reason(reason: &Reason) -> Level {
 }
 
 impl State {
-    /// The level of this registry.
     #[must_use]
     pub fn level(&self) -> Level {
         self.level.as_ref().map_or(Level::BASE, |level| level.value)
     }
 
-    /// What each member that keeps the registry has said that it reads.
+    /// The level that each member with a copy of the registry has announced.
     fn said(&self) -> impl Iterator<Item = (&ServerName, Option<Level>)> {
         let readers = self.servers.iter().filter(|(_, server)| server.config.value.role.may_vote());
         readers.filter_map(|(name, server)| {
@@ -269,26 +255,25 @@ impl State {
         })
     }
 
-    /// The same; the lowest where it has not said.
+    /// The same, with the base level for a member that has not announced one.
     fn spoken(&self) -> impl Iterator<Item = (&ServerName, Level)> {
         self.said().map(|(name, level)| (name, level.unwrap_or_default()))
     }
 
-    /// Whether the registry is below a level only because somebody has not spoken yet, or nobody has raised
-    /// it: a cluster that has just begun gets there by itself.
+    /// Whether `level` only awaits announcements or the leader's raise. A new cluster reaches it without
+    /// intervention.
     #[must_use]
     pub fn is_soon_at(&self, level: Level) -> bool {
         self.level() < level && self.said().all(|(_, said)| said.is_none_or(|said| said >= level))
     }
 
-    /// The members that keep the registry from a level, because they do not read it or have not said
-    /// that they do.
+    /// The members that do not support `level`, or have not announced that they do.
     #[must_use]
     pub fn below(&self, level: Level) -> BTreeSet<ServerName> {
         self.spoken().filter(|(_, speaks)| *speaks < level).map(|(name, _)| name.clone()).collect()
     }
 
-    /// Why a level is not to be used now.
+    /// The refusal for a command that needs a higher level.
     #[must_use]
     pub fn not_yet(&self, needs: Level) -> Refusal {
         Refusal::NotYet { needs, level: self.level(), below: self.below(needs).into_iter().collect() }
@@ -301,8 +286,9 @@ impl State {
     }
 }
 
-/// The level that the registry can be raised to, and what that was read from (R12): the lowest that
-/// all its members have announced. One that is down counts too: it reads the log when it returns.
+/// The level that the registry can be raised to, and the revisions that this was read from (R12): the lowest
+/// level that its members have announced. A member that is down counts too, because it reads the log when it
+/// returns.
 #[must_use]
 pub fn next_level(state: &State) -> Option<(Level, Vec<(Key, Revision)>)> {
     let level = state.spoken().map(|(_, level)| level).min()?;

@@ -1,5 +1,5 @@
-//! What the registry keeps of mirrored volumes: facts that only commands of the volumes' owners and of
-//! operators change (R25, R35).
+//! The registry's state of mirrored volumes. Only commands of a volume's owner and of operators change it
+//! (R25, R35).
 
 use std::{collections::BTreeSet, fmt};
 
@@ -12,7 +12,7 @@ use crate::{
     time::WallTime,
 };
 
-/// The group of a volume among these, and the servers that keep a copy of it.
+/// Finds a volume's group among `groups`, and the servers that hold a replica.
 pub fn configured_volume<'a>(
     groups: impl IntoIterator<Item = (&'a GroupName, &'a GroupConfig)>,
     volume: &VolumeName,
@@ -32,8 +32,8 @@ pub fn volumes_of(group: &GroupConfig) -> impl Iterator<Item = VolumeName> {
 }
 
 impl State {
-    /// Whether whoever opened a volume may still have it open: it owns its group. An owner that crashed
-    /// lost the group with its end (R13).
+    /// Whether the server that opened a volume may still have it open: it still owns the group. A crashed
+    /// owner loses the group when it is declared dead (R13).
     #[must_use]
     pub fn is_open(&self, volume: &Volume) -> bool {
         let group = self.groups.get(&volume.group);
@@ -42,115 +42,91 @@ impl State {
     }
 }
 
-/// What the servers agree on about one volume.
+/// The replicated state of one volume.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Volume {
-    /// The group that it belongs to: whoever owns that group may open it.
+    /// Its group, whose owner may open it.
     pub group: GroupName,
-    /// Its size in bytes, as its first owner found it.
+    /// Its size in bytes.
     pub size: u64,
-    /// Grows with each opening.
+    /// Increases each time it is opened.
     pub epoch: Epoch,
-    /// Who has it open. Stays when that server crashes: it did not close it in order.
+    /// The server that has it open. Only a clean close clears this; a crash does not.
     pub owner: Option<ServerName>,
-    /// Who had it open last: it recorded what the copies lack that were not good then.
+    /// The server that last opened it, and so holds the dirty maps for the outdated replicas.
     #[serde(default)]
     pub opened_by: Option<ServerName>,
-    /// The copies that have everything that was ever acknowledged. Never empty (R25).
+    /// The replicas that have every acknowledged write. Never empty (R25).
     pub good: BTreeSet<ServerName>,
-    /// The lineage of the good copies' data.
+    /// The data generation of the good replicas.
     pub generation: Generation,
-    /// Copies of which nobody recorded all that they may lack: they are compared as a whole when they
-    /// are brought up to date. Only ever with more than two copies.
+    /// Replicas without a complete dirty map, whose resync compares all blocks. Only with more than two
+    /// replicas.
     #[serde(default)]
     pub compare: BTreeSet<ServerName>,
-    /// The last time that it went on from a copy that was not good: an operator's word (C20).
+    /// The last time that an operator forced a replica that was not good.
     pub forced: Option<Forced>,
 }
 
-/// An operator let a volume go on from a copy that was not known to be good.
+/// An operator forced a volume to continue from a replica that was not known to be good.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Forced {
-    /// From whose copy.
+    /// The server whose replica was forced.
     pub server: ServerName,
-    /// The copies that were good then: they may have what this one lacks.
+    /// The replicas that were good then: they may have writes that this one lacks.
     pub instead_of: BTreeSet<ServerName>,
     /// The generation that began with it.
     pub generation: Generation,
-    /// When.
     pub at: WallTime,
 }
 
-/// What can happen to a volume's facts. Each names the epoch, and the proposal reads the volume's
-/// revision (R12, R25).
+/// A change to a volume's state. Each cites the epoch, and the proposal reads the volume's revision (R12,
+/// R25).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum VolumeCommand {
-    /// The first facts, by the owner of its group.
+    /// The group's owner creates the volume's state.
     Form {
-        /// Its group.
         group: GroupName,
-        /// Who.
         server: ServerName,
-        /// Under which ownership of the group.
+        /// The group's epoch.
         group_epoch: Epoch,
         /// Its size in bytes.
         size: u64,
-        /// The copies that are good from the start: the proposer's, or all, where they are known to
-        /// be equal.
+        /// The initially good replicas: the proposer's, or all if they are known to be identical.
         good: BTreeSet<ServerName>,
     },
-    /// The owner of its group opens it: the epoch that follows, for a server whose copy is good.
+    /// The group's owner, whose replica must be good, opens the volume under the next epoch.
     Open {
-        /// Who.
         server: ServerName,
-        /// Under which ownership of the group.
+        /// The group's epoch.
         group_epoch: Epoch,
-        /// The epoch of the volume that begins.
+        /// The volume's new epoch.
         epoch: Epoch,
-        /// Copies that cannot be reached: out of the good ones with the same entry (R28).
+        /// Unreachable replicas, which the same entry marks as outdated (R28).
         without: BTreeSet<ServerName>,
     },
-    /// The owner goes on without these copies: they are good no more, and a new generation begins.
+    /// The owner continues without these replicas: they become outdated, and a new generation begins.
     Outdate {
-        /// Who.
         server: ServerName,
-        /// Under which epoch of the volume.
         epoch: Epoch,
-        /// Which copies; the own one when its disk is lost (R27). Never the last one.
+        /// Includes the owner's own replica if its disk has failed (R27). Never the last good one.
         copies: BTreeSet<ServerName>,
     },
-    /// The resync into this copy has ended: it is good again.
-    UpToDate {
-        /// Who says so.
-        server: ServerName,
-        /// Under which epoch of the volume.
-        epoch: Epoch,
-        /// Whose copy.
-        copy: ServerName,
-    },
-    /// All copies that are connected have grown.
+    /// The resync of this replica has finished: it is good again.
+    UpToDate { server: ServerName, epoch: Epoch, copy: ServerName },
+    /// All connected replicas have grown.
     Resize {
-        /// Who says so.
         server: ServerName,
-        /// Under which epoch of the volume.
         epoch: Epoch,
         /// The new size in bytes; never smaller than before.
         size: u64,
     },
-    /// The owner has closed it in order.
-    Close {
-        /// Who.
-        server: ServerName,
-        /// Under which epoch of the volume.
-        epoch: Epoch,
-    },
-    /// An operator lets this copy be the good one, whatever the others have.
-    Force {
-        /// Whose.
-        server: ServerName,
-    },
-    /// It is configured no more, and nobody has it open.
+    /// The owner has closed it cleanly.
+    Close { server: ServerName, epoch: Epoch },
+    /// An operator makes this replica the only good one, regardless of the others' data.
+    Force { server: ServerName },
+    /// Deletes the state of a volume that is closed and no longer configured.
     Forget,
 }
 

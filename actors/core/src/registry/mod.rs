@@ -1,7 +1,7 @@
-//! The replicated truth: what the registry holds, and how a command changes it.
+//! The replicated state machine: the registry's content, and how commands change it.
 //!
-//! The registry has **wishes** (the configuration, what operators want) and **facts** (who is
-//! which incarnation, who owns what, what was counted). A roll-back touches wishes only (R35).
+//! The registry holds **desired state** (the configuration, and what operators have requested) and **runtime
+//! state** (incarnations, ownership, counters). A rollback changes only desired state (R35).
 
 pub mod access;
 pub mod admission;

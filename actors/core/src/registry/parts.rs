@@ -1,8 +1,8 @@
-//! Commands that are too large for one entry of the log.
+//! Splits a command that is too large for one log entry.
 //!
-//! While an entry travels and is written, nothing behind it is known to anybody, and a lease that is granted
-//! meanwhile counts only once that entry is applied (R4): a configuration of thousands of groups would end all
-//! leases. So its text comes first, in entries that change nothing, and the last one only names it.
+//! A large entry delays all entries behind it, and a lease granted meanwhile takes effect only once that
+//! entry is applied (R4). A configuration with thousands of groups would let every lease expire. Its text is
+//! therefore sent first, in entries that change nothing, and a last entry refers to it.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -11,26 +11,24 @@ use serde::{Deserialize, Serialize};
 use super::{Command, Proposal};
 use crate::ids::ProposalId;
 
-/// The most bytes in one entry: what a slow disk and a slow line take well within the shortest lease.
+/// The most bytes in one entry: a slow disk and a slow link handle this well within the shortest lease.
 pub const PART: usize = 128 * 1024;
 
-/// Whoever begins another one while so many are on their way takes the oldest one's place: its proposer has
-/// gone, most likely.
+/// The most incomplete commands. A further one evicts the oldest, whose proposer has probably gone.
 const LIMIT: usize = 4;
 
-/// What has arrived of them, the oldest first.
+/// The parts received so far, oldest command first.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Parts(VecDeque<(ProposalId, Vec<Arc<str>>)>);
 
 impl Parts {
-    /// Whether none is on its way.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// One that is there already changes nothing: it was sent again. Whether it fits.
+    /// Adds a part, ignoring a duplicate. Returns false if an earlier part is missing.
     pub(super) fn add(&mut self, of: ProposalId, number: u32, text: &str) -> bool {
         let number = number as usize;
         if let Some((_, parts)) = self.0.iter_mut().find(|(id, _)| *id == of) {
@@ -49,16 +47,16 @@ impl Parts {
         true
     }
 
-    /// The whole text, which is not kept any longer.
+    /// Removes and returns the reassembled text.
     pub fn take(&mut self, of: ProposalId) -> Option<String> {
         let at = self.0.iter().position(|(id, _)| *id == of)?;
         self.0.remove(at).map(|(_, parts)| parts.concat())
     }
 }
 
-/// The proposals that bring `text`, which is that of `whole`'s command, and the last one, which has it carried
-/// out. `None` when it fits into one entry. `of` names this attempt alone: the next leader may write the same
-/// command with other words, and parts of two texts are none.
+/// Splits `text`, the serialised command of `whole`, into parts and a last proposal that applies it. `None`
+/// if it fits in one entry. `of` must be unique to this attempt: another leader may serialise the same
+/// command differently, and parts of two texts must not mix.
 #[must_use]
 pub fn split(whole: &Proposal, text: &str, of: ProposalId) -> Option<(Vec<Proposal>, Proposal)> {
     if text.len() <= PART {
@@ -116,7 +114,7 @@ mod tests {
 
     #[test]
     fn a_text_of_any_letters_arrives_whole_also_when_parts_come_twice() {
-        // Letters of three bytes, so that no part ends where it would.
+        // Three-byte characters, so that parts cannot end at the size limit.
         let text = "襷".repeat(PART);
         let (brought, last) = split(&whole(), &text, OF).unwrap();
         assert_eq!(last.command, Command::Whole { of: OF });

@@ -1,5 +1,4 @@
-//! Passwords with which people log in to the web manager. The registry has what a password is checked by, and no
-//! password.
+//! Passwords for the web manager. The registry stores only their hashes.
 
 use std::fmt;
 
@@ -8,37 +7,30 @@ use serde::{Deserialize, Serialize};
 use super::{Author, State, access::Role};
 use crate::time::WallTime;
 
-/// By what somebody's password is known.
+/// A user's password record.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Password {
-    /// What they may do.
     pub role: Role,
-    /// Made from the password and chance, slowly, and in no way back; it says how.
+    /// A salted, slow hash that names its algorithm.
     pub digest: String,
-    /// Since when it is good. A session that began with the one before is over.
+    /// When it was set. Sessions that began earlier are invalid.
     pub since: WallTime,
-    /// Who set it.
     pub by: Author,
 }
 
-/// What becomes of a password. Needs level 9 of the registry.
+/// A change of a password. Needs level 9.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum PasswordCommand {
-    /// Somebody gets one, in place of the one before.
+    /// Sets or replaces a password.
     Set {
-        /// Who.
         name: String,
-        /// What they may do.
         role: Role,
-        /// By what it is known.
+        /// The password's hash.
         digest: String,
     },
-    /// Somebody has none any more.
-    Withdraw {
-        /// Who.
-        name: String,
-    },
+    /// Removes a password.
+    Withdraw { name: String },
 }
 
 impl fmt::Display for PasswordCommand {
@@ -53,13 +45,12 @@ impl fmt::Display for PasswordCommand {
 }
 
 impl State {
-    /// By what somebody's password is known.
     #[must_use]
     pub fn password(&self, name: &str) -> Option<&Password> {
         self.access.as_ref()?.value.passwords.get(name)
     }
 
-    /// Whether anybody has one.
+    /// Whether any user has a password.
     #[must_use]
     pub fn has_passwords(&self) -> bool {
         self.access.as_ref().is_some_and(|access| !access.value.passwords.is_empty())

@@ -1,4 +1,4 @@
-//! Read-only views of the registry, for faces.
+//! Read-only views of the registry, for the front ends.
 
 use std::{net::IpAddr, sync::Arc};
 
@@ -53,7 +53,7 @@ impl State {
         keys
     }
 
-    /// All times as they are to be: as configured, or as the cluster has set them.
+    /// The current timing: as configured, or as the cluster has adapted it.
     #[must_use]
     pub fn timing(&self) -> Option<Timing> {
         let settings = &self.settings.as_ref()?.value;
@@ -61,7 +61,7 @@ impl State {
         Some(self.knob.as_ref().filter(|_| self.sets_detect()).map_or_else(|| settings.timing.clone(), set))
     }
 
-    /// Whether `detect` is the cluster's own to set.
+    /// Whether `detect` is `"auto"`.
     #[must_use]
     pub fn sets_detect(&self) -> bool {
         self.settings.as_ref().is_some_and(|settings| settings.value.timing.automatic)
@@ -90,7 +90,7 @@ impl State {
             .unwrap_or_default()
     }
 
-    /// Where the web manager answers besides, when the configuration has a group for it.
+    /// The web manager's floating address, if a group is configured for it.
     #[must_use]
     pub fn web_address(&self) -> Option<IpAddr> {
         let group = self.groups.get(&WEB_GROUP.into())?;

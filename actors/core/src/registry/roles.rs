@@ -1,5 +1,5 @@
-//! What agents whose instances have roles need of the cluster: what they note for each other, how fit each server
-//! is for the promoted role, and who has it.
+//! Support for promotable agents: the attributes that they share, each server's promotion score, and the
+//! current roles.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,47 +15,45 @@ use crate::{
     types::with_agent,
 };
 
-/// What agents note under one name. Needs level 6 of the registry.
+/// The values of one attribute. Needs level 6.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Noted {
-    /// Of the cluster as a whole.
+    /// The cluster-wide value.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<String>,
-    /// Of single servers.
+    /// The per-server values.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub servers: BTreeMap<ServerName, NotedOf>,
 }
 
-/// What is noted of a server.
+/// One server's value of an attribute.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NotedOf {
-    /// In the agent's words.
     pub value: String,
-    /// It is over with this boot of the server.
+    /// It is deleted when the server reboots.
     pub until_reboot: bool,
 }
 
 impl Noted {
-    /// Whether nothing is left of it.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.cluster.is_none() && self.servers.is_empty()
     }
 }
 
-/// The variable that names the group of the instance here, to which belongs what its agent starts.
+/// The variable that names the local instance's group, to which the processes that its agent starts belong.
 pub const INSTANCE: &str = "TASUKI_INSTANCE";
 
-/// What agents write for a score that no other one outweighs.
+/// Pacemaker's `INFINITY` score.
 const INFINITY: i64 = 1_000_000;
 
-/// The name under which the agent of a resource notes how fit a server is for its promoted role.
+/// The attribute in which a resource's agent stores its promotion score.
 #[must_use]
 pub fn score_name(resource: &str) -> String {
     format!("master-{resource}")
 }
 
-/// A score, as agents write it.
+/// Parses a Pacemaker score.
 fn score(text: &str) -> Option<i64> {
     let text = text.trim();
     match text.trim_start_matches(['+', '-']) {
@@ -66,7 +64,7 @@ fn score(text: &str) -> Option<i64> {
 }
 
 impl State {
-    /// How fit a server is for the promoted role of a resource, as the agent there says; nothing before it has.
+    /// A server's promotion score for a resource; `None` until its agent has set one.
     #[must_use]
     pub fn promotion_score(&self, resource: &str, server: &ServerName) -> Option<i64> {
         score(&self.notes.get(&score_name(resource))?.value.servers.get(server)?.value)
@@ -97,7 +95,7 @@ impl State {
         (up, promoted)
     }
 
-    /// Whether a member of a group is a promoted one of its resource's instances.
+    /// Whether this member of a group is a promoted instance.
     #[must_use]
     pub fn is_promoted(&self, group: &GroupEntry, name: &ResourceName) -> bool {
         let member = group.config.as_ref().and_then(|config| config.value.resources.get(name));
@@ -106,7 +104,8 @@ impl State {
         has_role && owner.is_some_and(|owner| self.roles(name.as_str()).1.contains(owner))
     }
 
-    /// A resource as it is run: what promotes an instance has the agent's parameters from that instance's resource.
+    /// A resource as it is run: one that promotes an instance takes the agent's parameters from that
+    /// instance's resource.
     #[must_use]
     pub fn as_run(&self, kind: ResourceKind, server: &ServerName) -> ResourceKind {
         let of = kind.promotes().and_then(|of| self.definitions.get(&ResourceName::from(of)));
@@ -118,8 +117,8 @@ impl State {
         }
     }
 
-    /// What an agent whose instances have roles is told of the others, in the words of its contract; nothing for
-    /// any other resource.
+    /// The OCF variables that describe the other instances to a promotable agent; empty for any other
+    /// resource.
     #[must_use]
     pub fn told_of_roles(
         &self,

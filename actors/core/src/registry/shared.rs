@@ -1,7 +1,8 @@
-//! What copies of the registry have together until one of them changes it.
+//! Copy-on-write values for the registry.
 //!
-//! Each batch of changes makes a new state beside the one that others still read. What is large and seldom changes
-//! must not be copied with it: else each change costs as much as everything there is.
+//! Each batch of changes clones the state while readers still use the old one. Large values that seldom
+//! change are shared between the clones, so that a change does not cost time in proportion to the whole
+//! state.
 
 use std::{
     fmt,
@@ -11,7 +12,7 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-/// A value that is copied when it is changed, and not before. It is written like the value itself.
+/// A copy-on-write value. It is serialised like the value itself.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Shared<T>(Arc<T>);

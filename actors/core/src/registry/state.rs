@@ -49,23 +49,22 @@ pub const VERSIONS_RESOURCES_LIMIT: usize = 20_000;
 /// The failures that are kept of one resource.
 pub const FAILURES_LIMIT: usize = 20;
 
-/// Everything that the servers agree on.
+/// The whole replicated state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct State {
-    /// The history this registry belongs to; `None` until the first command.
+    /// The cluster ID; `None` until the first command.
     pub lineage: Option<Lineage>,
     /// The number of the last accepted change.
     pub revision: Revision,
-    /// Wishes for the cluster as a whole.
+    /// The cluster-wide configuration.
     pub settings: Option<Item<ClusterSettings>>,
     /// Running, suspended or stopping.
     pub mode: Option<Item<ClusterMode>>,
-    /// The vocabulary in use; the first level while there is none (see [`Level`]).
+    /// The feature level; `None` means [`Level::BASE`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub level: Option<Item<Level>>,
-    /// Servers, by name.
     pub servers: BTreeMap<ServerName, ServerEntry>,
-    /// Groups, by name: those that operators wrote and those that definitions made.
+    /// The groups that operators wrote, and those generated from definitions.
     pub groups: BTreeMap<GroupName, GroupEntry>,
     /// Resource types that users added.
     #[serde(default)]
@@ -79,88 +78,85 @@ pub struct State {
     /// Resources outside every group.
     #[serde(default)]
     pub definitions: BTreeMap<ResourceName, Item<ResourceDefinition>>,
-    /// Monitors, by name.
     #[serde(default)]
     pub monitors: BTreeMap<MonitorName, MonitorEntry>,
-    /// Mirrored volumes, by name.
     #[serde(default)]
     pub volumes: BTreeMap<VolumeName, Item<Volume>>,
     /// The last [`VERSIONS_LIMIT`] configurations, oldest first.
     #[serde(default)]
     pub versions: VecDeque<Arc<ConfigVersion>>,
-    /// What was committed of the tie-break record.
+    /// The committed note about the tie-break record.
     #[serde(default)]
     pub tie_break: Option<Item<TieBreakNote>>,
-    /// What was answered to the last proposals that may be sent again.
+    /// Cached replies, for deduplicating proposals.
     #[serde(default)]
     pub answered: Answered,
-    /// What groups need of the outside and lack on their owners.
+    /// External prerequisites that groups are missing.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub lacking: BTreeMap<GroupName, Item<Lack>>,
-    /// What groups still have of a configuration that is not theirs any more, until they are released.
+    /// What groups still hold under an earlier configuration, until they are released.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub held: BTreeMap<GroupName, Held>,
-    /// What agents note for each other, by name.
+    /// The attributes that agents share.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub notes: BTreeMap<String, Item<Noted>>,
-    /// Changes that are on their way in parts.
+    /// Multi-part commands that are not complete yet.
     #[serde(default, skip_serializing_if = "Parts::is_empty")]
     pub parts: Parts,
-    /// Who may still call. Needs level 7.
+    /// Credentials. Needs level 7.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub access: Option<Item<Access>>,
-    /// The locks that programs hold, and the crews that they are in. Needs level 8.
+    /// Locks and crews. Needs level 8.
     #[serde(default, skip_serializing_if = "Claims::is_unused")]
     pub claims: Claims,
-    /// What operators should know. Needs level 8.
+    /// Needs level 8.
     #[serde(default, skip_serializing_if = "Alerts::is_empty")]
     pub alerts: Alerts,
-    /// What the cluster has set `detect` to last; it counts while that is its own to set. Needs level 10.
+    /// The last automatic value of `detect`; it applies while that is `"auto"`. Needs level 10.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub knob: Option<Item<Setting>>,
-    /// What earlier times allow each server that is up, where the present ones allow less. Needs level 11.
+    /// For each server that is up, the lease bound from earlier timing, if the current timing does not cover
+    /// it. Needs level 11.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub lease_bounds: BTreeMap<ServerName, EarlierBound>,
     /// Join tokens that were issued, by id.
     pub tokens: BTreeMap<String, Item<Token>>,
-    /// The highest Raft id that was ever given out.
+    /// The highest Raft id ever assigned.
     pub last_raft_id: RaftId,
-    /// The highest epoch of any group that was taken out. New groups go on from there, so that
-    /// what an old owner still carries is older than any new ownership.
+    /// The highest epoch of any removed group. New groups continue from it, so that an old owner's epoch is
+    /// lower than any new one.
     #[serde(default)]
     pub retired_epoch: Epoch,
     /// The last [`HISTORY_LIMIT`] changes, oldest first. Shared, because the state is copied often.
     pub history: VecDeque<Arc<Change>>,
 }
 
-/// One server: the wish and the fact.
+/// One server's configuration and runtime state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServerEntry {
-    /// As configured.
     pub config: Item<ServerConfig>,
-    /// As it presented itself; `None` before it joined.
+    /// `None` until it has joined.
     pub presence: Option<Item<Presence>>,
     /// Its last fencing.
     #[serde(default)]
     pub fencing: Option<Item<Fencing>>,
-    /// It is to be empty, and keeps its vote. Needs level 5 of the registry.
+    /// Needs level 5.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub standby: Option<Item<Standby>>,
 }
 
-/// What a server on standby was told: its groups leave it, and nothing is given to it.
+/// A server on standby hands its groups over and gets no others. It keeps its vote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Standby {
-    /// Over at this time, by the leader's clock; when somebody says so otherwise.
+    /// The end, by the leader's clock; `None` until an operator ends it.
     pub until: Option<WallTime>,
-    /// What can run nowhere else stops too.
+    /// Also stop the groups that can run nowhere else.
     pub force: bool,
 }
 
-/// What is known of a server that joined.
+/// The runtime state of a server that has joined.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Presence {
-    /// Its place in Raft.
     pub raft_id: RaftId,
     /// Its present incarnation; zero until it first started.
     pub incarnation: Incarnation,
@@ -170,18 +166,17 @@ pub struct Presence {
     pub boot: Option<BootId>,
     /// Whether that incarnation may hold a lease.
     pub up: bool,
-    /// Whether it takes part or is on its way out.
+    /// Whether it is active or leaving.
     pub mode: ServerMode,
     /// Why it is not up.
     pub down_because: Option<Reason>,
-    /// The time-out of the watchdog that its guard has armed, as that incarnation told.
+    /// The timeout of the watchdog that this incarnation's guard has armed.
     #[serde(default)]
     pub watchdog: Option<Duration>,
-    /// What its program reads, as that incarnation told.
+    /// The version and feature level that this incarnation announced.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub speaks: Option<Spoken>,
-    /// The incarnation before this one was lost: it did not leave in order. Noted from level 5 of the
-    /// registry on.
+    /// The previous incarnation did not stop cleanly. Recorded from level 5 on.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub after_loss: bool,
     /// The resources that it could not stop when a lease expired (R42). Needs level 11.
@@ -199,7 +194,7 @@ pub enum ServerMode {
     Leaving(AfterStop),
 }
 
-/// What follows once a server has stopped.
+/// What the machine does after its server has stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum AfterStop {
@@ -219,43 +214,42 @@ pub enum AfterStop {
 pub enum ClusterMode {
     /// Groups are kept running.
     Running,
-    /// Groups run on, unwatched: nothing is started, stopped or moved by itself.
+    /// Maintenance mode: groups keep running, and nothing is started, stopped or moved automatically.
     Suspended,
     /// Everything stops; nothing fails over.
     Stopping(AfterStop),
 }
 
-/// One group: the wish and the facts.
+/// One group's configuration and runtime state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupEntry {
-    /// As configured. `None` when a pushed configuration took it out while it still ran.
+    /// `None` if it was removed from the configuration while it was still running.
     pub config: Option<Shared<Item<GroupConfig>>>,
-    /// Wanted online or offline.
     pub target: Item<Target>,
-    /// Who runs it.
+    /// Its owner and epoch.
     pub ownership: Item<Ownership>,
-    /// What its owner saw last.
+    /// The state that its owner last reported.
     pub report: Option<Shared<Item<GroupReport>>>,
-    /// What the recovery ladder counts.
+    /// Its failure counters.
     pub failures: Item<Failures>,
-    /// What is remembered of its resources' starts and stops.
+    /// The start and stop history of its resources.
     #[serde(default)]
     pub facts: Shared<BTreeMap<ResourceName, Item<Facts>>>,
 }
 
-/// What is remembered of one resource's starts and stops.
+/// The start and stop history of one resource.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Facts {
     /// How often it came online: INCARNATION.
     pub starts: u64,
-    /// The change at which it came online last.
+    /// The revision at which it last came online.
     pub rose: Revision,
-    /// The change at which it left ONLINE last.
+    /// The revision at which it last left ONLINE.
     pub left_online: Revision,
-    /// The change at which it was neither ONLINE nor INTERMEDIATE any more.
+    /// The revision at which it last ceased to be ONLINE or INTERMEDIATE.
     pub fell: Revision,
-    /// The same two for each server on which it was up: what relied on it there has to know even
-    /// when it is up elsewhere since.
+    /// The same two revisions for each server on which it was up. Its dependants there need them even if it
+    /// now runs elsewhere.
     #[serde(default)]
     pub falls: BTreeMap<ServerName, Fall>,
     /// When it came online last: LAST_RESTART.
@@ -268,53 +262,49 @@ pub struct Facts {
     pub stop_took: Option<u64>,
 }
 
-/// How a resource was up last on one server.
+/// When a resource last went down on one server.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fall {
-    /// The change at which it left ONLINE last.
+    /// The revision at which it last left ONLINE.
     pub left_online: Revision,
-    /// The change at which it was neither ONLINE nor INTERMEDIATE any more.
+    /// The revision at which it last ceased to be ONLINE or INTERMEDIATE.
     pub fell: Revision,
 }
 
-/// One monitor: the wish and what the servers found.
+/// One monitor's configuration and results.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MonitorEntry {
-    /// As configured.
     pub config: Item<MonitorConfig>,
-    /// What each server that looks found last.
+    /// The last result on each server.
     #[serde(default)]
     pub reports: BTreeMap<ServerName, Item<MonitorReport>>,
-    /// It does not look, because an operator said so. Needs level 5 of the registry.
+    /// An operator has paused it. Needs level 5.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub suspended: Option<Item<Suspension>>,
-    /// Where an operator said last that it finds something wrong, to try its recovery. Needs level 5 of the
-    /// registry.
+    /// The server on which an operator last simulated a failure, to test recovery. Needs level 5.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failed: Option<Item<ServerName>>,
 }
 
 impl MonitorEntry {
-    /// One that has not looked yet.
+    /// A monitor without results.
     #[must_use]
     pub fn new(config: Item<MonitorConfig>) -> Self {
         Self { config, reports: BTreeMap::new(), suspended: None, failed: None }
     }
 }
 
-/// What a monitor was told that does not look.
+/// The pause of a monitor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Suspension {
-    /// Over at this time, by the leader's clock; when somebody says so otherwise.
+    /// The end, by the leader's clock; `None` until an operator ends it.
     pub until: Option<WallTime>,
 }
 
-/// What one server's monitor found last.
+/// A monitor's last result on one server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MonitorReport {
-    /// In the words that operators read.
     pub state: MonitorState,
-    /// What there is to say about it.
     pub detail: String,
 }
 
@@ -322,20 +312,20 @@ pub struct MonitorReport {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum MonitorState {
-    /// What it looks at is well.
+    /// The check passes.
     Normal,
-    /// On some servers it is not.
+    /// It fails on some servers.
     Caution,
-    /// It is not.
+    /// It fails.
     Error,
-    /// It does not look here, or not now.
+    /// The monitor is inactive or paused here.
     Unused,
-    /// It has not looked yet.
+    /// No result yet.
     Unknown,
 }
 
 impl MonitorState {
-    /// It has looked, and does.
+    /// Whether the monitor is active and has a result.
     #[must_use]
     pub fn looks(self) -> bool {
         !matches!(self, Self::Unused | Self::Unknown)
@@ -357,30 +347,25 @@ impl fmt::Display for MonitorState {
 /// One configuration as it was pushed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConfigVersion {
-    /// The change that brought it.
+    /// The revision that stored it.
     pub revision: Revision,
-    /// When.
     pub at: WallTime,
-    /// Who.
     pub author: Author,
-    /// The whole of it.
     pub config: ClusterConfig,
     /// As its operator wrote it; empty when that is not kept, `None` when it was pushed below level 6.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub text: Option<String>,
 }
 
-/// Wanted online or offline.
+/// A group's desired state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Target {
-    /// It should run.
     Online,
-    /// It should not.
     Offline,
 }
 
-/// Who runs a group.
+/// A group's owner and epoch.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ownership {
     /// Grows with each owner.
@@ -388,40 +373,37 @@ pub struct Ownership {
     /// The owner: it alone may run the group. Cleared only by its own `Released`, or when it is
     /// gone (R13).
     pub owner: Option<ServerName>,
-    /// How the owner came by it.
+    /// Why and when the owner got it.
     pub assigned: Option<Assigned>,
     /// The owner should stop the group and release it.
     pub release: Option<Vacate>,
-    /// Why nobody owns it, and who should be next.
+    /// Why it has no owner, and where it should go next.
     pub vacated: Option<Vacate>,
-    /// Who owned it before.
+    /// The previous owner.
     pub previous: Option<ServerName>,
 }
 
-/// How an owner came by a group.
+/// Why and when a group was assigned.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Assigned {
-    /// Why.
     pub reason: Reason,
-    /// What its programs are told.
+    /// The event that its scripts are given.
     pub event: StartEvent,
-    /// When.
     pub at: WallTime,
 }
 
 /// Why a group leaves, or left, its owner.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Vacate {
-    /// Where it should go, when somebody chose.
+    /// The destination, if one was chosen.
     pub to: Option<ServerName>,
-    /// Why.
     pub reason: Reason,
-    /// What its programs will be told at the next start.
+    /// The event that its scripts will be given at the next start.
     pub event: StartEvent,
 }
 
 impl Vacate {
-    /// Whether the unit stopped with what it depends on, and waits for that: nobody sent it elsewhere.
+    /// Whether the unit stopped with a dependency and waits for it, without having been sent elsewhere.
     #[must_use]
     pub fn waits_there(&self) -> bool {
         self.to.is_none() && matches!(self.reason, Reason::DependencyStopped { .. })
@@ -438,44 +420,37 @@ pub enum StartEvent {
     Failover,
 }
 
-/// What a group's owner saw last.
+/// A group's state, as its owner last reported it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupReport {
-    /// Under which ownership.
     pub epoch: Epoch,
-    /// Where.
     pub server: ServerName,
-    /// The group as a whole.
     pub state: GroupState,
-    /// Its resources.
     pub resources: BTreeMap<ResourceName, ResourceReport>,
-    /// The resource whose failure the owner could not mend by itself.
+    /// The resource that the owner could not recover locally.
     pub failed: Option<FailedResource>,
 }
 
-/// A failure that local retries did not mend.
+/// A failure that local retries did not fix.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FailedResource {
-    /// Which.
     pub resource: ResourceName,
-    /// What failed.
     pub kind: FailureKind,
-    /// The monitor that found it, and whose recovery rules hold.
+    /// The monitor that detected it, whose recovery rules apply.
     #[serde(default)]
     pub monitor: Option<MonitorName>,
 }
 
-/// What failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum FailureKind {
     /// It did not start.
     Start,
-    /// It ended by itself.
+    /// It exited unexpectedly.
     Ended,
     /// It did not stop.
     Stop,
-    /// A monitor found it bad.
+    /// A health check failed.
     Found,
     /// It failed too often within its interval.
     TooOften,
@@ -483,7 +458,7 @@ pub enum FailureKind {
     Misconfigured,
 }
 
-/// The state of a group, in the words that operators read.
+/// The state of a group, as shown to operators.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum GroupState {
@@ -497,36 +472,35 @@ pub enum GroupState {
     OfflinePending,
     /// A resource failed and nothing more is tried.
     Error,
-    /// Its owner has not said yet.
+    /// Its owner has not reported yet.
     Unknown,
 }
 
 /// One resource as its owner sees it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ResourceReport {
-    /// Its state.
     pub state: ResourceState,
-    /// What went wrong, or what there is to say.
+    /// An error message or other status text.
     pub detail: String,
     /// When the state was entered.
     pub since: WallTime,
 }
 
-/// The state of a resource, in the words that operators read.
+/// The state of a resource, as shown to operators.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ResourceState {
     /// It runs.
     Online,
-    /// It runs, but does not give its service.
+    /// It runs, but does not provide its service.
     Intermediate,
-    /// It does not.
+    /// It is stopped.
     Offline,
     /// Starting.
     OnlinePending,
     /// Stopping.
     OfflinePending,
-    /// Its start failed, or it ended by itself.
+    /// Its start failed, or it exited unexpectedly.
     OnlineFailure,
     /// Its stop failed.
     OfflineFailure,
@@ -534,31 +508,26 @@ pub enum ResourceState {
     Unknown,
 }
 
-/// What the recovery ladder counts, by resource and server.
+/// The failure counters that drive escalation, by resource and server.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failures {
-    /// The counters.
     pub counts: BTreeMap<ResourceName, BTreeMap<ServerName, FailureCount>>,
-    /// The counters of monitors whose recovery target is here; restarts stand as retries.
+    /// The counters of monitors whose recovery target is in this group; restarts count as retries.
     #[serde(default)]
     pub monitors: BTreeMap<MonitorName, BTreeMap<ServerName, FailureCount>>,
     /// The last failures of each resource, oldest first: FAILURE_HISTORY.
     #[serde(default)]
     pub history: BTreeMap<ResourceName, VecDeque<FailureRecord>>,
-    /// How often in a row all tries of a resource were used up everywhere: each time it is waited
-    /// longer.
+    /// How many times in a row a resource has used up its retries on every server. The back-off grows with
+    /// it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub rounds: BTreeMap<ResourceName, u32>,
 }
 
-/// One failure.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FailureRecord {
-    /// When.
     pub at: WallTime,
-    /// Where.
     pub server: ServerName,
-    /// What.
     pub kind: FailureKind,
 }
 
@@ -589,7 +558,7 @@ impl Failures {
 pub struct FailureCount {
     /// Retries used.
     pub retries: u32,
-    /// Times the group was handed on.
+    /// Failovers from this server.
     pub failovers: u32,
 }
 
@@ -600,37 +569,34 @@ pub struct Token {
     pub digest: String,
     /// Only for this server, when given.
     pub server: Option<ServerName>,
-    /// Not after this time, by the leader's clock.
+    /// By the leader's clock.
     pub expires: WallTime,
-    /// Who joined with it.
+    /// The server that joined with it.
     pub used_by: Option<ServerName>,
-    /// The place that it gave, where that was asked for by a key: level 7.
+    /// The Raft id that it granted, if the joiner gave a key. Needs level 7.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gave: Option<Place>,
 }
 
-/// Who joins, and is known by its key from then on. A join whose answer was lost is asked for again by the same one.
+/// The identity of a joining server, by which a retry after a lost reply is recognised.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Joiner {
-    /// Its key.
     pub key: Fingerprint,
-    /// When it began to ask, by its own clock; `None` where it will not ask again. Who begins anew may have lost
-    /// what it was given, and has another store (R23).
+    /// When it began this attempt, by its own clock; `None` if it will not retry. A later attempt may have
+    /// lost the earlier one's store, and needs a new Raft id (R23).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub began: Option<WallTime>,
 }
 
-/// A place that was given to somebody who may ask for it again.
+/// The Raft id granted to a joiner, kept for its retries.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Place {
-    /// To whom.
     pub to: Joiner,
-    /// Which.
     pub raft_id: RaftId,
 }
 
 impl State {
-    /// The revision of an object: what a decision names (R12). Zero when there is no such object.
+    /// The revision of an object, which a decision cites (R12). Zero if there is no such object.
     #[must_use]
     pub fn revision_of(&self, key: &Key) -> Revision {
         fn at<T>(item: Option<&Item<T>>) -> Revision {
@@ -676,15 +642,15 @@ impl State {
         }
     }
 
-    /// The cluster's mode; running before anybody said otherwise.
+    /// The cluster's mode; `Running` by default.
     #[must_use]
     pub fn cluster_mode(&self) -> ClusterMode {
         self.mode.as_ref().map_or(ClusterMode::Running, |mode| mode.value)
     }
 
-    /// Whether the shutdown of the cluster means this server, and what follows: it was up when the
-    /// shutdown was asked for. One that started after that does not stop, but brings the cluster
-    /// back once all others have stopped.
+    /// Whether the cluster's shutdown applies to this server, and what follows it. It applies if the server
+    /// was up when the shutdown was requested. A server that started later restarts the cluster once all
+    /// others have stopped.
     #[must_use]
     pub fn stops_with_cluster(&self, server: &ServerName) -> Option<AfterStop> {
         let mode = self.mode.as_ref()?;
@@ -703,21 +669,20 @@ impl State {
         }
     }
 
-    /// What is known of a server that joined.
     #[must_use]
     pub fn presence(&self, server: &ServerName) -> Option<&Presence> {
         self.servers.get(server)?.presence.as_ref().map(|item| &item.value)
     }
 
-    /// What a server was told that is on standby; `None` when it takes groups.
+    /// A server's standby setting; `None` if it is not on standby.
     #[must_use]
     pub fn standby(&self, server: &ServerName) -> Option<&Standby> {
         self.servers.get(server)?.standby.as_ref().map(|item| &item.value)
     }
 
-    /// Whether a start of this kind follows a loss: a server of the cluster is lost and not back, and its
-    /// kernel may still answer for the addresses that were on it (R36). One that left in order has taken
-    /// them off, and what fails over because it did not start was on no other.
+    /// Whether this start is a failover while some server is lost, whose kernel may still answer for its
+    /// addresses (R36). A server that stopped cleanly has removed them, and a group that failed to start
+    /// never had them elsewhere.
     #[must_use]
     pub fn is_after_loss(&self, event: StartEvent) -> bool {
         let servers = self.servers.values().filter_map(|entry| entry.presence.as_ref());

@@ -1,5 +1,5 @@
-//! What keeps a group waiting though it is wanted: something of the outside that is missing where it
-//! is, and what another group has not let go of yet.
+//! Reasons why a group that should be online must wait: an external prerequisite is missing on its owner, or
+//! another group still holds something that it needs.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,43 +16,42 @@ use crate::{
     registry::{State, mirror::volumes_of, state::ResourceState},
 };
 
-/// Something of the outside that a group needs and that is missing on its owner: a cable, an interface.
-/// The group stays, unless another server is known to have it. What has been said of other servers than the
-/// owner stays known after that: nobody goes back to where it is missing.
+/// An external prerequisite of a group, such as a link or an interface, that is missing on its owner. The
+/// group stays there unless another server is known to have it. Other servers' reports are kept afterwards,
+/// so that the group does not return to one that lacks it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lack {
-    /// Under which ownership.
     pub epoch: Epoch,
     /// The resource that needs it.
     pub resource: ResourceName,
-    /// What is missing on each server, and nothing where all of it is there. Who has not looked since the
-    /// owner told of it is not here. Of an ownership that is over, only where something is missing.
+    /// What is missing on each server; `None` if nothing is. Servers that have not checked since the owner's
+    /// report are absent. After the epoch has ended, only servers with something missing remain.
     pub servers: BTreeMap<ServerName, Option<String>>,
 }
 
 impl Lack {
-    /// Whether a server has said that it lacks it too.
+    /// Whether a server has reported it missing too.
     #[must_use]
     pub fn is_on(&self, server: &ServerName) -> bool {
         matches!(self.servers.get(server), Some(Some(_)))
     }
 }
 
-/// What only one group can have at a time, of a configuration that is not its own any more.
+/// The exclusive addresses, mounts and volumes that a group holds under an earlier configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Held {
     /// Where its mounts are.
     pub server: ServerName,
     /// Floating addresses.
     pub addresses: BTreeSet<IpAddr>,
-    /// Folders that it has mounted something on, on its server.
+    /// Mount points on its server.
     pub mounts: BTreeSet<PathBuf>,
-    /// Mirrored volumes, and devices that several servers reach, by their paths.
+    /// Mirrored volumes, and shared devices by path.
     pub volumes: BTreeSet<VolumeName>,
 }
 
 impl Held {
-    /// What a group has on a server.
+    /// What a group with this configuration holds on a server.
     #[must_use]
     pub fn of(config: &GroupConfig, server: &ServerName) -> Self {
         let mounts = config.resources.values().filter_map(|resource| resource.kind.mount());
@@ -65,13 +64,12 @@ impl Held {
         }
     }
 
-    /// It has nothing.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.addresses.is_empty() && self.mounts.is_empty() && self.volumes.is_empty()
     }
 
-    /// What this one had before and does not have any more.
+    /// Set difference.
     #[must_use]
     pub fn without(mut self, now: &Self) -> Self {
         self.addresses.retain(|address| !now.addresses.contains(address));
@@ -80,7 +78,7 @@ impl Held {
         self
     }
 
-    /// Both together.
+    /// Set union.
     #[must_use]
     pub fn and(mut self, other: Self) -> Self {
         self.addresses.extend(other.addresses);
@@ -89,7 +87,7 @@ impl Held {
         self
     }
 
-    /// The first thing that both would have at once.
+    /// The first item that both would hold at once.
     #[must_use]
     pub fn clash(&self, other: &Self) -> Option<Thing> {
         let address = self.addresses.intersection(&other.addresses).next();
@@ -104,8 +102,8 @@ impl Held {
 }
 
 impl State {
-    /// Whether another group still has something that this configuration of a group brings: a resource that
-    /// was moved from there, or what only one group can have.
+    /// Whether another group still holds something that this configuration needs: a resource that was moved
+    /// out of that group, or an exclusive item.
     #[must_use]
     pub fn is_elsewhere(&self, group: &GroupName, config: &GroupConfig, server: &ServerName) -> bool {
         let wants = Held::of(config, server);
@@ -123,15 +121,13 @@ impl State {
     }
 }
 
-/// One thing that only one group can have at a time.
+/// An item that only one group can hold at a time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Thing {
-    /// An address.
     Address(IpAddr),
-    /// A folder on which something is mounted.
+    /// A mount point.
     Mount(PathBuf),
-    /// A mirrored volume.
     Volume(VolumeName),
 }
 

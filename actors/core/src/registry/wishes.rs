@@ -1,4 +1,4 @@
-//! What comes back of a registry that was kept: what operators wanted, and no fact (R35).
+//! The desired state that a restore takes from a backup. It includes no runtime state (R35).
 
 use std::collections::BTreeSet;
 
@@ -7,21 +7,19 @@ use serde::{Deserialize, Serialize};
 use super::{State, state::Target};
 use crate::ids::{Epoch, GroupName, Revision};
 
-/// What was wanted besides the configuration.
+/// The desired state besides the configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Wishes {
-    /// At which revision.
+    /// The backup's revision.
     pub from: Revision,
-    /// The groups that were to run.
     pub online: BTreeSet<GroupName>,
-    /// The groups that were not.
     pub offline: BTreeSet<GroupName>,
-    /// The highest epoch that was seen: none up to it comes again.
+    /// The backup's highest epoch: none up to it is reused.
     pub epoch: Epoch,
 }
 
 impl State {
-    /// What operators want of the groups that are configured.
+    /// The desired state of the configured groups.
     #[must_use]
     pub fn wishes(&self) -> Wishes {
         let wanted = |target| {

@@ -1,4 +1,4 @@
-//! Who may still call (see [`crate::registry::access`]).
+//! Applies changes to credentials (see [`crate::registry::access`]).
 
 use super::Change;
 use crate::{
@@ -11,10 +11,10 @@ use crate::{
     time::WallTime,
 };
 
-/// What has ended is listed for so long: the clock of whoever issues the next one may be wrong.
+/// How long an expired certificate stays listed, in milliseconds: the next issuer's clock may be wrong.
 const KEPT: u64 = 90 * 24 * 3600 * 1000;
 
-/// A key that a member had.
+/// The revocation record for a member's former key.
 fn given_up(server: &ServerName, at: WallTime, by: &Author) -> Revoked {
     Revoked { whose: Some(format!("server {server}")), at, by: by.clone() }
 }
@@ -33,7 +33,7 @@ impl Change<'_> {
         }
     }
 
-    /// A member says by which key it is known: that of the store that has its place, and once.
+    /// Registers a member's key. Only the store with the current Raft id may do so, and only with one key.
     pub(super) fn show_key(
         &mut self,
         server: &ServerName,
@@ -50,7 +50,7 @@ impl Change<'_> {
         Ok(())
     }
 
-    /// No key comes back.
+    /// A revoked key is never accepted again.
     pub(super) fn is_new_key(&self, server: &ServerName, key: &Fingerprint) -> Result<(), Refusal> {
         match self.access().revoked.contains_key(key) {
             true => Err(Refusal::OtherKey(server.clone())),
@@ -58,11 +58,11 @@ impl Change<'_> {
         }
     }
 
-    /// Whoever has a server's place from now on, if anybody: the key of before is good no more.
+    /// Replaces or removes a server's key, and revokes the previous one.
     pub(super) fn hand_place_to(&mut self, server: &ServerName, key: Option<&Fingerprint>, author: &Author) {
         let at = self.at;
         self.change_access(|access| {
-            // What the one before had, the next one may lack.
+            // The new machine may lack the rotated keys that the old one had.
             if let Some(keys) = &mut access.keys {
                 keys.taken.remove(server);
                 keys.shown.remove(server);
@@ -78,7 +78,7 @@ impl Change<'_> {
         });
     }
 
-    /// Which certificate a member has, or gets.
+    /// Records a member's current or next certificate.
     pub(super) fn certify(
         &mut self,
         server: &ServerName,
@@ -92,7 +92,7 @@ impl Change<'_> {
         Ok(())
     }
 
-    /// It calls with that key only.
+    /// The member now uses only this key.
     pub(super) fn uses_key(
         &mut self,
         server: &ServerName,

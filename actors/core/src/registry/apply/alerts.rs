@@ -1,4 +1,4 @@
-//! Alerts: those that follow from what has changed, and what people and servers say of them.
+//! Applies alert commands, and records the alerts that follow from other changes.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::{
     },
 };
 
-/// What is said twice is said soon.
+/// How many recent alerts are searched for a duplicate. Retries come soon.
 const AGAIN: usize = 50;
 
 impl Change<'_> {
@@ -41,7 +41,7 @@ impl Change<'_> {
 }
 
 impl Alerts {
-    /// What lasts is noted when it begins, and once more when it is over.
+    /// A lasting condition is recorded once when it begins, and once when it is resolved.
     fn keep(&mut self, mut alert: Alert) {
         if let Some(lasting) = alert.lasting() {
             let is_news =
@@ -50,7 +50,7 @@ impl Alerts {
                 return;
             }
         } else if self.kept.iter().rev().take(AGAIN).any(|known| alert.is_same_as(known)) {
-            return; // who did not hear that it was taken says it again
+            return; // a retry after a lost reply
         }
         self.last += 1;
         (alert.id, alert.seen) = (self.last, None);
@@ -61,13 +61,13 @@ impl Alerts {
     }
 }
 
-/// Notes what follows from the last change.
+/// Records the alerts that follow from the last change.
 pub(super) fn follow(state: &mut State) {
     if state.level() < Level::SHARED {
         return;
     }
     let Some(change) = state.history.back().cloned() else { return };
-    // Who begins to be told hears of what follows, and not of all that was.
+    // A newly configured channel gets only the alerts from now on.
     let notify = state.settings.as_ref().map(|settings| &settings.value.notify);
     for outlet in Outlet::ALL {
         if notify.is_some_and(|notify| notify.wanted(outlet).is_some()) {
@@ -96,7 +96,7 @@ pub(super) fn follow(state: &mut State) {
     }
 }
 
-/// Whether what an alert was about is there still. A server that has started anew says again what it finds.
+/// Whether an active alert's subject still exists. A restarted node reports its own findings again.
 fn still_means(state: &State, lasting: &Lasting) -> bool {
     if let Some(server) = &lasting.found_by {
         let presence = state.presence(server);

@@ -1,4 +1,4 @@
-//! What is asked before anything is written.
+//! Preconditions that are checked before anything is written.
 
 use super::Change;
 use crate::{
@@ -39,8 +39,8 @@ impl Change<'_> {
         Ok(())
     }
 
-    /// Whether a server could be given a group now: configured for it, up, staying, in one of its
-    /// pools, and not shared with what does not share. Dependencies are for the decision alone.
+    /// Whether a server could be given a group now: it is listed for it, up, not leaving, in one of its
+    /// pools, and has no conflicting exclusive group. Only placement checks dependencies.
     pub(super) fn may_run(&self, group: &GroupName, server: &ServerName) -> Result<(), Refusal> {
         let not_allowed = || Refusal::NotAllowed { group: group.clone(), server: server.clone() };
         let config = &self.group(group)?.config.as_ref().ok_or_else(not_allowed)?.value;
@@ -57,7 +57,7 @@ impl Change<'_> {
         if self.state.standby(server).is_some() {
             return Err(Refusal::OnStandby(server.clone()));
         }
-        // R12: not fenced. Until its devices have let it in again it may reach nothing.
+        // R12: not while it is fenced; it may be unable to reach its storage.
         if is_withheld(self.state, server) {
             return Err(Refusal::StillFenced(server.clone()));
         }
@@ -68,7 +68,7 @@ impl Change<'_> {
         if !config.pools.is_empty() && !config.pools.contains(&pool_of(self.state, server)) {
             return Err(Refusal::NotInPool { group: group.clone(), server: server.clone() });
         }
-        // T2, C20: only where every mirrored volume is good.
+        // Only where every mirrored volume has a good replica.
         let bad = volumes_of(config).find(|volume| {
             self.state.volumes.get(volume).is_some_and(|facts| !facts.value.good.contains(server))
         });
@@ -83,8 +83,8 @@ impl Change<'_> {
         }
     }
 
-    /// Whether what a group promotes runs on a server and may be promoted there. Otherwise a move would only
-    /// interrupt it.
+    /// Whether the resources that a group promotes run on a server, and may be promoted there. Otherwise a
+    /// move would only interrupt the service.
     pub(super) fn could_promote(&self, group: &GroupName, server: &ServerName) -> Result<(), Refusal> {
         let config = self.group(group)?.config.as_ref().map(|config| &config.value);
         let mut promoted = config
@@ -103,8 +103,7 @@ impl Change<'_> {
         }
     }
 
-    /// The group on a server with which this one may not share it: both are exclusive, and one of
-    /// them completely.
+    /// The group on a server that conflicts with this one: both are exclusive, and one of them completely.
     fn does_not_share(
         &self,
         group: &GroupName,
@@ -127,7 +126,7 @@ impl Change<'_> {
         found.map(|(name, _)| name)
     }
 
-    /// Whether anything may start a group.
+    /// Refuses a disabled group.
     pub(super) fn enabled(&self, group: &GroupName) -> Result<(), Refusal> {
         let config = self.group(group)?.config.as_ref();
         if config.is_some_and(|config| !config.value.enabled) {

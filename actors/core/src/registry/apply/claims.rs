@@ -1,4 +1,4 @@
-//! Programs want locks and join crews, and give their places back.
+//! Applies changes to locks and crews.
 
 use super::Change;
 use crate::{
@@ -11,11 +11,11 @@ use crate::{
 
 impl Change<'_> {
     pub(super) fn claim(&mut self, command: &ClaimCommand, by: &Author) -> Result<(), Refusal> {
-        // No token comes again, whatever the registry has come back from.
+        // No fencing token is reused, even after a restore or a recovery.
         let above = self.state.retired_epoch;
         match command {
             ClaimCommand::Enter { place, id, server, incarnation, says } => {
-                // One that was lost has no program that could know.
+                // A dead incarnation has no client that could learn of the claim.
                 self.current_incarnation(server, *incarnation)?;
                 let claim = Claim {
                     id: *id,
@@ -38,8 +38,8 @@ impl Change<'_> {
         }
     }
 
-    /// The node that the programs of a server were connected to is no more. Its presence is already updated: a server
-    /// that is up has restarted its node, and one that is down has provably stopped.
+    /// Ends the claims of a server whose node is gone. Its presence is already updated: a server that is up
+    /// has restarted its node, and one that is down has provably stopped.
     pub(super) fn claims_end(&mut self, server: &ServerName) {
         let above = self.state.retired_epoch;
         if self.state.presence(server).is_some_and(|presence| presence.up) {

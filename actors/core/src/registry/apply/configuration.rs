@@ -1,5 +1,5 @@
-//! A new configuration: wishes only (R35). Only objects that differ get a new revision, so that
-//! what is decided about one group does not depend on edits to another.
+//! Applies a new configuration, which changes only desired state (R35). Only objects that differ get a new
+//! revision, so that a decision about one group does not conflict with edits to another.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -47,7 +47,7 @@ impl Change<'_> {
         Ok(())
     }
 
-    /// Members stay, but for the one that is being removed.
+    /// No member may be omitted, except the one that is being removed.
     pub(super) fn may_leave_out(
         &self,
         config: &ClusterConfig,
@@ -64,15 +64,16 @@ impl Change<'_> {
     }
 
     pub(super) fn set_config(&mut self, config: &ClusterConfig, text: Option<&str>, author: &Author) {
-        // Under a set time it stays, for whoever has to wait for leases from before (R9).
+        // With a fixed `detect` the last automatic value is kept: takeovers may have to wait for its leases
+        // (R9).
         if config.settings.timing.automatic && !self.state.sets_detect() && self.state.knob.take().is_some() {
             self.touched(Key::Knob);
         }
         self.keep_version(config, text, author);
         self.set_catalogue(config);
         self.set_monitors(config);
-        // A server that goes leaves nothing behind that has a revision: the profile's number counts
-        // it as a change of the settings.
+        // A removed server leaves no object with a revision, so it counts as a change of the settings, from
+        // which the profile's number derives.
         let fewer = self.state.servers.keys().any(|name| !config.servers.contains_key(name));
         if fewer || self.state.settings.as_ref().map(|s| &s.value) != Some(&config.settings) {
             let item = self.renewed(config.settings.clone(), Key::Settings, |s| s.settings.as_ref());
@@ -83,8 +84,8 @@ impl Change<'_> {
         self.follow_configuration();
     }
 
-    /// Keeps the configuration for `config diff` and `config rollback`; one that is the same as the
-    /// last, to the letter where there are any, is no version of its own.
+    /// Keeps the configuration for `config diff` and `config rollback`, unless it equals the last one
+    /// (including its text, if there is one).
     fn keep_version(&mut self, config: &ClusterConfig, text: Option<&str>, author: &Author) {
         let says_nothing_new = |last: &Arc<ConfigVersion>| {
             last.config == *config && (text.is_none() || last.text.as_deref() == text)
@@ -97,7 +98,7 @@ impl Change<'_> {
         let version = ConfigVersion { revision, at, author: author.clone(), config, text };
         let versions = &mut self.state.versions;
         versions.push_back(Arc::new(version));
-        // Large configurations are kept less long; the one before the present is always there.
+        // Fewer versions of a large configuration are kept, but always the previous one.
         let resources = |v: &Arc<ConfigVersion>| {
             let members = v.config.groups.values().map(|group| group.resources.len()).sum::<usize>();
             members + v.config.resources.len()
@@ -176,7 +177,7 @@ impl Change<'_> {
             touched(name, known);
             let created = known.map_or(next, |known| known.config.created);
             let config = Item { value: monitor.clone(), created, modified: next, at };
-            // What was found by other rules says nothing any more; what an operator said of it holds.
+            // Results under the old settings no longer count; a suspension or simulated failure stays.
             let entry = match known.cloned() {
                 Some(known) => MonitorEntry { config, reports: BTreeMap::new(), ..known },
                 None => MonitorEntry::new(config),

@@ -1,8 +1,8 @@
-//! What is remembered of each resource's starts and stops.
+//! Tracks each resource's starts and stops.
 //!
-//! A resource is **up** from the report that first says ONLINE or INTERMEDIATE until the one that
-//! says neither, or until its owner is gone. UNKNOWN is neither: it says that nobody knows, so what
-//! a restarted node finds running has not risen anew.
+//! A resource is **up** from the first report of ONLINE or INTERMEDIATE until a report of another state, or
+//! until its owner is gone. UNKNOWN changes nothing, so a resource that a restarted node finds running does
+//! not count as a new start.
 
 use super::Change;
 use crate::{
@@ -32,7 +32,7 @@ impl Change<'_> {
                 _ => facts.goes_down(then, Some(now), revision),
             });
         }
-        // What the owner speaks of no more it does not run.
+        // A resource that the owner no longer reports is not running.
         let unnamed: Vec<ResourceName> = self.state.groups.get(group).map_or_else(Vec::new, |entry| {
             entry.facts.keys().filter(|name| !report.resources.contains_key(*name)).cloned().collect()
         });
@@ -117,7 +117,7 @@ impl Facts {
         }
     }
 
-    /// Where it is up, or was until now.
+    /// Records the fall for the server on which it was last up.
     fn note_fall(&mut self) {
         if let Some(server) = self.last_server.clone() {
             let fall = Fall { left_online: self.left_online, fell: self.fell };
@@ -125,7 +125,7 @@ impl Facts {
         }
     }
 
-    /// It is neither ONLINE nor INTERMEDIATE; `now` says what it is, when anybody does.
+    /// It is neither ONLINE nor INTERMEDIATE; `now` is its report, if there is one.
     fn goes_down(&mut self, then: Option<&ResourceReport>, now: Option<&ResourceReport>, revision: Revision) {
         if let Some(now) = now.filter(|now| now.state == ResourceState::Offline) {
             self.stop_took = took(then, now, ResourceState::OfflinePending).or(self.stop_took);

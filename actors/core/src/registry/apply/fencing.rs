@@ -1,4 +1,4 @@
-//! Fencing, and what is committed of the tie-break record.
+//! Applies fencing commands and tie-break notes.
 
 use super::Change;
 use crate::{
@@ -12,7 +12,7 @@ use crate::{
 };
 
 impl Change<'_> {
-    /// R15: numbers only grow; a record that has been made stays made where it is.
+    /// R15: numbers only increase, and `made` stays set while the store is the same.
     pub(super) fn note_tie_break(&mut self, record: &Record, made: bool, place: &str) -> Result<(), Refusal> {
         if self.state.lineage.as_ref() != Some(&record.lineage) {
             return Err(Refusal::OtherLineage(Some(record.lineage.clone())));
@@ -78,7 +78,7 @@ impl Change<'_> {
         Ok(())
     }
 
-    /// R5, R13: confirmed for this incarnation, its end is proven and nobody waits for its lease.
+    /// R5, R13: confirmed fencing proves that this incarnation has ended, so its lease is not waited for.
     pub(super) fn server_fenced(
         &mut self,
         server: &ServerName,
@@ -114,9 +114,9 @@ impl Change<'_> {
         Ok(())
     }
 
-    /// The server has started: a fencing of its life before that was not confirmed is moot. One that
-    /// was confirmed lasts until it is let in again; a machine that came back without having booted
-    /// was not switched off, and people should know.
+    /// The server has started. An unconfirmed fencing of its previous incarnation is abandoned; a confirmed
+    /// one lasts until it is lifted. If the machine has not rebooted, it was never powered off, which is
+    /// recorded as a failed try.
     pub(super) fn fencing_of_returned(&mut self, server: &ServerName, rebooted: bool) {
         self.fencing_is_moot(server);
         let entry = self.state.servers.get(server).and_then(|entry| entry.fencing.as_ref());
@@ -134,7 +134,7 @@ impl Change<'_> {
         self.set_fencing(server, fencing);
     }
 
-    /// It ended, or started anew, before its fencing was confirmed.
+    /// Abandons a fencing whose target stopped or restarted before it was confirmed.
     pub(super) fn fencing_is_moot(&mut self, server: &ServerName) {
         let entry = self.state.servers.get(server).and_then(|entry| entry.fencing.as_ref());
         let Some(mut fencing) = entry.map(|entry| entry.value.clone()) else { return };

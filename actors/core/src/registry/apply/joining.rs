@@ -1,4 +1,4 @@
-//! How a server gets its place in the cluster.
+//! Applies join tokens, joins and removals of servers.
 
 use super::Change;
 use crate::{
@@ -26,7 +26,7 @@ impl Change<'_> {
         {
             return Err(Refusal::NoSuchServer(server.clone()));
         }
-        // An id that comes again would make a used token fresh.
+        // Reusing an id would make a used token valid again.
         if self.state.tokens.contains_key(id) {
             return Err(Refusal::Token(TokenRefusal::Used));
         }
@@ -39,12 +39,12 @@ impl Change<'_> {
 
     pub(super) fn join(&mut self, knock: &Knock<'_>, author: &Author) -> Result<(), Refusal> {
         let Knock { token, server, by, .. } = *knock;
-        // Before the token, as every version answers.
+        // Checked before the token, so that every version gives the same reply.
         if !self.state.servers.contains_key(server) {
             return Err(Refusal::NoSuchServer(server.clone()));
         }
         let entry = match self.state.lets_in(knock, self.at) {
-            // Versions that do not read level 7 let it in.
+            // Versions below level 7 accept these.
             Err(Refusal::StillUp(_) | Refusal::Token(TokenRefusal::OpenForWitness))
                 if self.state.level() < Level::ACCESS =>
             {
@@ -71,8 +71,7 @@ impl Change<'_> {
         Ok(())
     }
 
-    /// Takes a server out that is down: its store's place in Raft is given up, and the configuration
-    /// is one without it, both at once.
+    /// Removes a server that is down: retires its Raft id and replaces the configuration, atomically.
     pub(super) fn remove_server(
         &mut self,
         server: &ServerName,
@@ -84,7 +83,7 @@ impl Change<'_> {
         if entry.presence.as_ref().is_some_and(|presence| presence.value.up) {
             return Err(Refusal::StillUp(server.clone()));
         }
-        // R13: what it owned may still run there, until somebody has said that it does not.
+        // R13: its groups may still run there until it is known to have stopped.
         if let Some((group, _)) = self.state.owned_by(server).next() {
             return Err(Refusal::StillOwned { group: group.clone(), owner: server.clone() });
         }
@@ -99,8 +98,8 @@ impl Change<'_> {
         Ok(())
     }
 
-    /// Gives a server its place. One that joined before and lost its store gets a new Raft id
-    /// (R23); what its old incarnation owned stays owned until that one is gone.
+    /// Assigns a Raft id. A server that rejoins after losing its store gets a new one (R23); its old
+    /// incarnation keeps its groups until it is declared dead.
     pub(super) fn admit(&mut self, server: &ServerName) -> RaftId {
         self.state.last_raft_id = self.state.last_raft_id.next();
         let raft_id = self.state.last_raft_id;

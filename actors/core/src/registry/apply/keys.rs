@@ -1,4 +1,4 @@
-//! New keys of the cluster (see [`crate::registry::keys`]).
+//! Applies key rotation (see [`crate::registry::keys`]).
 
 use super::Change;
 use crate::registry::{
@@ -14,7 +14,7 @@ impl Change<'_> {
             KeysCommand::Uses { server, key } => return self.uses_key(server, key, author),
             KeysCommand::Begin { authority, server } => {
                 self.presence(server)?;
-                // Some trust the ones before only, some those after.
+                // Mid-switch, a new rotation would leave members without a commonly trusted key.
                 if self.state.stage_of_keys() == Some(Stage::Shown) {
                     return Err(Refusal::KeysChangeOver(self.state.without_keys(Stage::Shown)));
                 }

@@ -1,4 +1,4 @@
-//! Which words the registry may have (see [`crate::registry::level`]).
+//! Applies changes of the feature level (see [`crate::registry::level`]).
 
 use super::Change;
 use crate::{
@@ -26,8 +26,8 @@ impl Change<'_> {
         Ok(())
     }
 
-    /// The first configuration is written before anybody can have said what they read: who joins later has
-    /// to read it. What programs up to level 3 wrote in this way stands in logs without its level.
+    /// The first configuration is written before any member has announced a level, so it sets the level that
+    /// later members must support. Versions up to level 3 did not record that.
     pub(super) fn begin_at(&mut self, level: Level) {
         if level > Level::PATIENCE {
             self.state.level = Some(self.renewed(level, Key::Level, |s| s.level.as_ref()));

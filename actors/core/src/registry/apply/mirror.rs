@@ -1,7 +1,7 @@
-//! Mirrored volumes: who has one open, and whose copies are good (R25).
+//! Applies commands on mirrored volumes: which server has one open, and which replicas are good (R25).
 //!
-//! A command that is accepted always moves the volume's revision, also where it changes nothing: a
-//! command that was decided on the facts before it, and comes later, is then refused (R26).
+//! An accepted command always advances the volume's revision, even if it changes nothing. A delayed command
+//! that was decided on the earlier state is then refused (R26).
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,8 @@ use crate::{
 };
 
 impl Change<'_> {
-    /// `read`: what the command was decided on. All but an operator's words name the volume's revision.
+    /// `read` lists the revisions that the command was decided on. Every command but an operator's must cite
+    /// the volume's revision.
     pub(super) fn volume(
         &mut self,
         name: &VolumeName,
@@ -84,7 +85,7 @@ impl Change<'_> {
         Ok(volume)
     }
 
-    /// The servers that keep a copy, as configured now.
+    /// The servers that are configured to hold a replica.
     fn copies(&self, name: &VolumeName) -> BTreeSet<ServerName> {
         let groups = self.state.groups.iter();
         let configs = groups.filter_map(|(group, entry)| Some((group, &entry.config.as_ref()?.value)));
@@ -144,8 +145,8 @@ impl Change<'_> {
         }
         let mut gone = away.clone();
         if let Some(crashed) = volume.owner.as_ref().filter(|owner| *owner != server) {
-            // What was under way when it crashed is named by its log alone. A third copy may have it
-            // where this one has not, or the other way round.
+            // Only the crashed owner's log lists the writes that were in flight. A third replica may differ
+            // from this one in those blocks.
             let thirds = volume.good.iter().filter(|copy| *copy != crashed && *copy != server);
             let thirds: BTreeSet<ServerName> = thirds.cloned().collect();
             if !lapse::is(Lapse::NotCompared) {
@@ -155,7 +156,7 @@ impl Change<'_> {
         }
         let copies = self.copies(name);
         if volume.opened_by.as_ref().is_some_and(|last| last != server) && copies.len() > 2 {
-            // What those that are not good lack was recorded by somebody else.
+            // The dirty maps of the outdated replicas are on another server.
             let others = copies.into_iter().filter(|copy| copy != server && !volume.good.contains(copy));
             volume.compare.extend(others.collect::<Vec<_>>());
         }
@@ -164,7 +165,8 @@ impl Change<'_> {
         Ok(volume)
     }
 
-    /// Adds the target of a resync from a good copy, or the owner's own disk that is back.
+    /// Marks a replica as good: the target of a resync from a good replica, or the owner's own recovered
+    /// disk.
     fn up_to_date(
         &self,
         name: &VolumeName,
@@ -184,7 +186,7 @@ impl Change<'_> {
         Ok(volume)
     }
 
-    /// C20: only for a volume that nobody has open.
+    /// Only for a volume that is not open.
     fn forced(&self, name: &VolumeName, server: &ServerName) -> Result<Volume, Refusal> {
         let mut volume = self.known(name)?;
         self.not_open(name, &volume)?;
@@ -216,7 +218,7 @@ impl Change<'_> {
         }
     }
 
-    /// A configuration may not take away the servers of all good copies of a volume that it keeps.
+    /// A configuration may not remove all good replicas of a volume that it keeps.
     pub(super) fn keeps_good_copies(&self, config: &ClusterConfig) -> Result<(), Refusal> {
         for (name, item) in &self.state.volumes {
             if let Some((_, servers)) = configured_volume(config.groups.iter(), name)
@@ -228,8 +230,8 @@ impl Change<'_> {
         Ok(())
     }
 
-    /// Facts of volumes that are configured no more, or on other servers. What is open stays as it is
-    /// until it is closed.
+    /// Updates volumes that were removed from the configuration or moved to other servers. An open volume is
+    /// kept until it is closed.
     pub(super) fn follow_configuration(&mut self) {
         let names: Vec<VolumeName> = self.state.volumes.keys().cloned().collect();
         for name in names {
@@ -252,7 +254,7 @@ impl Change<'_> {
             let good: BTreeSet<ServerName> = volume.good.iter().filter(stays).cloned().collect();
             if good != volume.good && !good.is_empty() {
                 volume.generation = volume.generation.next();
-                // Nobody records what it lacks from here on.
+                // No dirty map is kept for a removed replica.
                 volume.compare.extend(volume.good.difference(&good).cloned().collect::<Vec<_>>());
                 volume.good = good;
             }
@@ -262,7 +264,7 @@ impl Change<'_> {
         }
     }
 
-    /// Its epochs are not used again, so that what an old owner still carries stays older (R35).
+    /// Retires its epochs, so that an old owner's epoch stays lower than any new one (R35).
     fn forget_volume(&mut self, name: &VolumeName) {
         if let Some(item) = self.state.volumes.remove(name) {
             self.state.retired_epoch = self.state.retired_epoch.max(item.value.epoch);
@@ -276,7 +278,7 @@ impl Change<'_> {
     }
 }
 
-/// Takes copies out of the good ones, never the last, and begins a generation where one went.
+/// Marks replicas as outdated, but never the last good one. Begins a new generation if that changes the set.
 fn without(name: &VolumeName, volume: &mut Volume, copies: &BTreeSet<ServerName>) -> Result<(), Refusal> {
     let left: BTreeSet<ServerName> = volume.good.difference(copies).cloned().collect();
     if left.is_empty() && !lapse::is(Lapse::NoneGood) {

@@ -1,4 +1,4 @@
-//! What operators say of monitors.
+//! Applies operators' commands on monitors: suspend, resume and simulate a failure.
 
 use super::Change;
 use crate::{
@@ -31,7 +31,7 @@ impl Change<'_> {
         Ok(())
     }
 
-    /// Only where it looks: what it does not watch it cannot have found.
+    /// Only on a server where the monitor is active.
     pub(super) fn monitor_fail(&mut self, monitor: &MonitorName, server: &ServerName) -> Result<(), Refusal> {
         let entry = self.monitor(monitor)?;
         if entry.suspended.is_some() {

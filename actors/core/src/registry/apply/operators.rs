@@ -1,4 +1,5 @@
-//! What operators want of a group, and the leader in their place: to start what is needed.
+//! Applies requests to start, stop and move groups. They come from operators, or from the leader when it
+//! starts a dependency.
 
 use super::Change;
 use crate::{
@@ -13,8 +14,8 @@ use crate::{
 };
 
 impl Change<'_> {
-    /// The leader starts what others need (it says why), and neither mends what has failed nor
-    /// forgives it: that is for operators.
+    /// The leader starts dependencies, with a reason. Only an operator may restart a failed group or reset
+    /// its failure counters.
     pub(super) fn start_group(
         &mut self,
         group: &GroupName,
@@ -113,8 +114,8 @@ impl Change<'_> {
         Ok(())
     }
 
-    /// Where a group goes when nobody chose: the next allowed server, rather one that what depends
-    /// on the group can follow to.
+    /// The default destination: the next allowed server, preferably one to which the group's dependants can
+    /// follow.
     fn next_server(&self, group: &GroupName, owner: &ServerName, force: bool) -> Result<ServerName, Refusal> {
         let listed = self.group(group)?.config.as_ref().map(|c| c.value.servers.clone()).unwrap_or_default();
         let able: Vec<ServerName> = listed
@@ -130,7 +131,7 @@ impl Change<'_> {
     pub(super) fn reset_failures(&mut self, group: &GroupName) -> Result<(), Refusal> {
         self.group(group)?;
         self.change_failures(group, |f| *f = Failures::default());
-        // Its owner tries again where it is, before anybody else does.
+        // The owner retries in place before any failover.
         if self.state.level() >= Level::PATIENCE {
             self.forget_verdict(group);
         }
@@ -145,7 +146,7 @@ impl Change<'_> {
     }
 }
 
-/// Refuses what would take others with it.
+/// Refuses a change that would stop dependants.
 fn alone(group: &GroupName, dependents: Vec<GroupName>) -> Result<(), Refusal> {
     if dependents.is_empty() {
         Ok(())

@@ -1,4 +1,4 @@
-//! Who runs a group: assigned, asked to release, released (R13).
+//! Applies changes of a group's ownership: assignment, release request and release (R13).
 
 use super::Change;
 use crate::{
@@ -23,7 +23,7 @@ impl Change<'_> {
         proposal: &Proposal,
     ) -> Result<(), Refusal> {
         let ownership = &self.group(group)?.ownership.value;
-        // R13: a new owner only after an applied release of the old one, or its end.
+        // R13: a new owner only after the old one has released the group or provably ended.
         if let Some(owner) = &ownership.owner {
             return Err(Refusal::StillOwned { group: group.clone(), owner: owner.clone() });
         }
@@ -59,7 +59,7 @@ impl Change<'_> {
         if self.group(group)?.ownership.value.release.is_some() {
             return Err(Refusal::Busy(group.clone()));
         }
-        // It would stop for nothing.
+        // The destination cannot take it, so the stop would be pointless.
         if let Some(to) = to.filter(|to| self.state.standby(to).is_some()) {
             return Err(Refusal::OnStandby(to.clone()));
         }
@@ -95,7 +95,7 @@ impl Change<'_> {
         Ok(())
     }
 
-    /// The server has provably ended: nobody owns what it owned.
+    /// The server has provably ended: its groups become unowned.
     pub(super) fn vacate_all_of(&mut self, server: &ServerName, reason: &Reason) {
         let groups: Vec<GroupName> = self.state.owned_by(server).map(|(name, _)| name.clone()).collect();
         for group in groups {
@@ -104,7 +104,7 @@ impl Change<'_> {
             self.change_ownership(&group, |o| {
                 o.previous = o.owner.take();
                 o.assigned = None;
-                // A wish to move that was under way keeps its destination.
+                // A move in progress keeps its destination.
                 o.vacated = Some(o.release.take().unwrap_or_else(|| Vacate {
                     to: None,
                     reason: reason.clone(),
@@ -114,7 +114,7 @@ impl Change<'_> {
         }
     }
 
-    /// The last rung of the recovery ladder.
+    /// The final action, which is the last escalation step.
     pub(super) fn finally(
         &mut self,
         group: &GroupName,

@@ -1,4 +1,4 @@
-//! Which server is in which server pool: a decision of the leader, kept as a fact.
+//! Applies the leader's assignment of servers to server pools.
 
 use std::collections::BTreeMap;
 
@@ -36,7 +36,7 @@ impl Change<'_> {
                 return Err(Refusal::NotForPool { pool: name.clone(), server: server.clone() });
             }
         }
-        // Whoever is in Free is not named.
+        // Members of `Free` are not stored.
         let members: BTreeMap<_, _> = members
             .iter()
             .filter(|(_, pool)| pool.as_str() != FREE)

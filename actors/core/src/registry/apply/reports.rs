@@ -1,4 +1,4 @@
-//! What servers tell of groups and monitors, and what is counted.
+//! Applies servers' reports on groups and monitors, and counts failures.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +21,7 @@ impl Change<'_> {
         if known.is_some_and(|known| known.value == *report) {
             return Ok(());
         }
-        // What an earlier owner said of its resources is over.
+        // An earlier owner's report is obsolete.
         let before = known.map(|known| &known.value).filter(|known| known.epoch == report.epoch).cloned();
         self.note_failures(group, before.as_ref(), report);
         self.note_facts(group, before.as_ref(), report);
@@ -33,8 +33,8 @@ impl Change<'_> {
         Ok(())
     }
 
-    /// Each resource that has newly failed goes into its history. What was retried or restarted was
-    /// counted there already, and is not reported as failed.
+    /// Adds each newly failed resource to the failure history. Retries and restarts were recorded when they
+    /// were counted, and are not reported as failed.
     fn note_failures(&mut self, group: &GroupName, before: Option<&GroupReport>, report: &GroupReport) {
         for (name, now) in &report.resources {
             let then = before.and_then(|before| before.resources.get(name));
@@ -58,7 +58,7 @@ impl Change<'_> {
         self.owned_by_at(group, server, epoch)?;
         let record = FailureRecord { at: self.at, server: server.clone(), kind };
         self.change_failures(group, |f| {
-            // A stop's tries are its owner's own; they use up none of a start's.
+            // The owner counts stop retries itself; they do not use up start retries.
             if kind != FailureKind::Stop {
                 f.of_mut(resource, server).retries += 1;
             }
@@ -87,7 +87,7 @@ impl Change<'_> {
         Ok(())
     }
 
-    /// The counters start again; what happened stays in the history.
+    /// Resets the counters, but keeps the history.
     pub(super) fn steady(
         &mut self,
         group: &GroupName,
@@ -97,9 +97,9 @@ impl Change<'_> {
     ) -> Result<(), Refusal> {
         let owner = self.owner_at(group, epoch)?;
         self.change_failures(group, |f| {
-            // That it runs well here says nothing of the servers that could not run it.
+            // Only this server's counters: the resource may still be unable to run on the others.
             forget(&mut f.counts, resource, &owner);
-            f.rounds.remove(resource); // what failed everywhere runs
+            f.rounds.remove(resource); // it runs again, so the back-off is reset
             for monitor in monitors {
                 forget(&mut f.monitors, monitor, &owner);
             }
@@ -115,7 +115,7 @@ impl Change<'_> {
     ) -> Result<(), Refusal> {
         let entry = self.state.monitors.get(monitor);
         let entry = entry.ok_or_else(|| Refusal::NoSuchMonitor(monitor.clone()))?;
-        // A late word of a server that is down would never be taken back.
+        // A late report from a server that is down would never be cleared.
         if !self.presence(server)?.up {
             return Err(Refusal::ServerDown(server.clone()));
         }
@@ -140,13 +140,13 @@ impl Change<'_> {
 }
 
 impl GroupReport {
-    /// What failed of a resource, when it is the one that the owner gave up on.
+    /// The kind of failure, if this is the resource that the owner gave up on.
     fn failed_kind(&self, resource: &ResourceName) -> Option<FailureKind> {
         self.failed.as_ref().filter(|failed| failed.resource == *resource).map(|failed| failed.kind)
     }
 }
 
-/// What failed when a resource came into this state; `None` when it did not fail.
+/// The kind of failure that led to this state; `None` if it is no failure.
 fn failed_by(
     then: Option<&ResourceReport>,
     now: &ResourceReport,
@@ -155,7 +155,7 @@ fn failed_by(
     match now.state {
         ResourceState::OfflineFailure => Some(FailureKind::Stop),
         ResourceState::OnlineFailure => Some(match given_up {
-            // "Too often" is a judgement on the failure, which itself was a start or an end.
+            // `TooOften` describes the frequency; the failure itself was a failed start or an exit.
             Some(
                 kind @ (FailureKind::Start
                 | FailureKind::Ended
@@ -182,7 +182,7 @@ fn remember(failures: &mut Failures, resource: &ResourceName, record: FailureRec
     history.push_back(record);
 }
 
-/// Takes the counters of one thing on one server out.
+/// Removes the counters of one resource or monitor on one server.
 fn forget<K: Ord, T>(counts: &mut BTreeMap<K, BTreeMap<ServerName, T>>, which: &K, server: &ServerName) {
     if let Some(by) = counts.get_mut(which) {
         by.remove(server);

@@ -1,4 +1,4 @@
-//! Wishes that come back from a backup. What runs, who owns it and what was counted stays as it is now (R35).
+//! Restores desired state from a backup. Running groups, ownership and counters are not changed (R35).
 
 use super::Change;
 use crate::{
@@ -21,7 +21,7 @@ impl Change<'_> {
         author: &Author,
     ) -> Result<(), Refusal> {
         self.may_leave_out(config, None)?;
-        // First, because groups that come back begin there.
+        // First, because restored groups start from this epoch.
         self.state.retired_epoch = self.state.retired_epoch.max(wishes.epoch);
         self.set_config(config, Some(text), author);
         let groups: Vec<GroupName> = self
@@ -56,7 +56,7 @@ impl Change<'_> {
         self.change_ownership(group, |o| match (&o.owner, target) {
             (None, _) => o.vacated = Some(why),
             (Some(_), Target::Offline) => o.release = Some(why),
-            // It is on its way out, and starts again after that.
+            // It is stopping, and will start again afterwards.
             (Some(_), Target::Online) => {}
         });
     }

@@ -1,4 +1,4 @@
-//! What agents note for each other.
+//! Applies changes to the attributes that agents share.
 
 use super::Change;
 use crate::{
@@ -32,7 +32,7 @@ impl Change<'_> {
         Ok(())
     }
 
-    /// What is noted of a server is over: all of it, or what holds for one boot.
+    /// Deletes a server's attributes: all of them, or those that last until a reboot.
     pub(super) fn forget_notes_of(&mut self, server: &ServerName, all: bool) {
         let over = |noted: &Noted| noted.servers.get(server).is_some_and(|of| all || of.until_reboot);
         let notes = self.state.notes.iter().filter(|(_, item)| over(&item.value));

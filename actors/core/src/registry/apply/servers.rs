@@ -1,4 +1,4 @@
-//! Servers come and go, and the cluster as a whole changes its mode.
+//! Applies starts, stops and standby of servers, and changes of the cluster's mode.
 
 use std::time::Duration;
 
@@ -36,7 +36,7 @@ impl Change<'_> {
         // R5: a new boot means that what ran before has stopped. From level 11 on, the leader has waited for that.
         let rebooted = presence.boot.as_ref().is_some_and(|before| before != boot);
         let anew = rebooted || !presence.up;
-        // Who stopped in order said so itself.
+        // A server that stopped cleanly reported that itself.
         let lost = presence.down_because.as_ref().map_or(rebooted, |why| *why != Reason::SaidSo);
         let after_loss = lost && self.state.level() >= Level::SET_ASIDE;
         let alone = !self.state.servers.keys().any(|other| other != server && self.is_up(other));
@@ -49,12 +49,12 @@ impl Change<'_> {
             p.up = true;
             p.mode = ServerMode::Active;
             p.down_because = None;
-            p.watchdog = None; // until this one's guard has told of it
+            p.watchdog = None; // until the new incarnation reports it
             p.speaks = None; // it may be another version
             p.after_loss = after_loss;
         });
         self.restart_lease_bound(server, inherited);
-        self.claims_end(server); // their connections ended with the node before
+        self.claims_end(server); // their connections ended with the previous node
         self.fencing_of_returned(server, rebooted);
         if rebooted {
             self.forget_notes_of(server, false);
@@ -69,7 +69,7 @@ impl Change<'_> {
         Ok(())
     }
 
-    /// R5, R10: of this incarnation's guard, and of no other.
+    /// R5, R10: accepted only from the current incarnation.
     pub(super) fn watchdog_armed(
         &mut self,
         server: &ServerName,
@@ -115,7 +115,7 @@ impl Change<'_> {
         Ok(())
     }
 
-    /// One that is down may be told too: it is empty when it is back.
+    /// Also allowed for a server that is down: it then returns on standby.
     pub(super) fn server_standby(
         &mut self,
         server: &ServerName,
@@ -145,7 +145,7 @@ impl Change<'_> {
         Ok(())
     }
 
-    /// The server is down: nobody owns what it owned, and nobody looks there.
+    /// Marks the server as down, frees its groups and clears its monitor results.
     pub(super) fn take_down(&mut self, server: &ServerName, why: Reason, vacate: &Reason) {
         self.change_presence(server, |p| {
             p.up = false;
@@ -196,9 +196,8 @@ impl Change<'_> {
         Ok(())
     }
 
-    /// The first server to start after the cluster was shut down starts the cluster again, as soon
-    /// as no server is left of before: each has stopped, is gone, or has started anew. Says whether
-    /// that is now.
+    /// The first server to start after a cluster shutdown restarts the cluster, once every earlier
+    /// incarnation has stopped, died or restarted. Returns whether that happened now.
     fn end_cluster_stop(&mut self) -> bool {
         let old = self.state.servers.keys().any(|name| self.state.stops_with_cluster(name).is_some());
         let stopping = matches!(self.state.cluster_mode(), ClusterMode::Stopping(_));

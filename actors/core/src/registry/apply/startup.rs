@@ -1,8 +1,8 @@
-//! AUTO_START: what is wanted again when the cluster starts, or, of what is bound to one server,
-//! when that server does.
+//! AUTO_START: sets the desired state of groups when the cluster starts, or, for a group bound to one server,
+//! when that server starts.
 //!
-//! `always` is wanted whatever it was before, `never` is not, and `restore` stays as it was. What
-//! somebody owns and what is disabled is left alone.
+//! `always` sets it online, `never` sets it offline, and `restore` keeps it. Owned and disabled groups are
+//! not changed.
 
 use super::Change;
 use crate::{

@@ -1,4 +1,4 @@
-//! Each rule that `apply` keeps, under its name. A test fails when its rule is taken out.
+//! Tests of the rules that `apply` enforces. Each fails if its rule is removed.
 
 #![allow(clippy::unwrap_used)]
 

@@ -1,4 +1,4 @@
-//! What there is to run: the groups of the file and the instances that definitions make.
+//! Applies the configured units: the groups of the file, and the instances generated from definitions.
 
 use super::Change;
 use crate::{
@@ -17,7 +17,7 @@ impl Change<'_> {
         for (name, unit) in &units {
             self.set_unit(name, unit);
         }
-        // A group that was taken out is stopped by its owner first; its record goes with the release.
+        // A removed group is first stopped by its owner; its entry is deleted on release.
         let taken_out =
             |(name, group): &(&GroupName, &GroupEntry)| group.config.is_some() && !units.contains_key(*name);
         let gone: Vec<GroupName> =
@@ -40,13 +40,13 @@ impl Change<'_> {
             let comes_back = known.config.is_none();
             known.config = Some(item.into());
             if comes_back {
-                // Its release goes on; what it was wanted as ended when it was taken out.
+                // Its release continues, but its desired state was lost when it was removed.
                 self.change_target(name, target);
             }
             return;
         }
         let vacated = Vacate { to: None, reason: Reason::ClusterStarted, event: StartEvent::Start };
-        // A group of the same name may have been here before: its epochs do not come again.
+        // An earlier group may have had this name: its epochs are not reused.
         let epoch = self.state.retired_epoch;
         let ownership = Ownership { epoch, vacated: Some(vacated), ..Ownership::default() };
         let entry = GroupEntry {
@@ -77,8 +77,7 @@ impl Change<'_> {
         }
     }
 
-    /// Forgets a group that is configured no more and that nobody owns, but not how far its epochs
-    /// went (R35: a configuration takes no fact back).
+    /// Deletes an unowned group that is no longer configured, and retires its epochs (R35).
     pub(super) fn retire(&mut self, group: &GroupName) {
         self.state.lacking.remove(group);
         if let Some(entry) = self.state.groups.remove(group) {
@@ -87,7 +86,7 @@ impl Change<'_> {
     }
 }
 
-/// What a group is wanted as when it is new. A disabled one waits until somebody starts it.
+/// A new group's desired state. A disabled group waits until it is started.
 fn first_target(unit: &GroupConfig) -> Target {
     match unit.startup {
         Startup::Always | Startup::Restore if unit.enabled => Target::Online,

@@ -1,4 +1,4 @@
-//! What groups lack of the outside, what they still hold, and the ladder that is climbed anew.
+//! Applies missing prerequisites, items still held under an old configuration, and restarts of escalation.
 
 use std::collections::BTreeMap;
 
@@ -13,8 +13,7 @@ use crate::{
 };
 
 impl Change<'_> {
-    /// The counters of every server start again, so that all of them get their turn; how often that has
-    /// been stays.
+    /// Resets the counters of every server, so that each is tried again, and counts the round.
     pub(super) fn climb_anew(
         &mut self,
         group: &GroupName,
@@ -30,7 +29,8 @@ impl Change<'_> {
         Ok(())
     }
 
-    /// The owner tries again by itself: until it has failed again, nothing follows from what it said.
+    /// Clears the reported failure: the owner retries locally, and placement does nothing until it fails
+    /// again.
     pub(super) fn forget_verdict(&mut self, group: &GroupName) {
         let report = self.state.groups.get(group).and_then(|entry| entry.report.as_ref());
         let Some(mut report) = report.map(|report| report.value.clone()) else { return };
@@ -61,7 +61,7 @@ impl Change<'_> {
             Some(known) => known,
             None if owner && what.is_none() => return Ok(()),
             None if owner => Lack { epoch, resource: resource.clone(), servers: BTreeMap::new() },
-            // The others are only asked for what the owner lacks.
+            // Other servers report only on what the owner lacks.
             None => return Err(Refusal::NotOwner { group: group.clone(), server: server.clone() }),
         };
         if owner && what.is_none() {
@@ -73,7 +73,8 @@ impl Change<'_> {
         Ok(())
     }
 
-    /// Of an ownership that is over only what is missing is kept: it is the place to which nobody goes back.
+    /// After an epoch has ended, keeps only the servers that lack something, so that the group does not
+    /// return to them.
     fn set_lack(&mut self, group: &GroupName, mut lack: Lack, current: bool) {
         if !current {
             lack.servers.retain(|_, what| what.is_some());
@@ -92,7 +93,7 @@ impl Change<'_> {
         self.state.lacking.insert(group.clone(), item);
     }
 
-    /// Nobody owns it any more, and nothing is held.
+    /// The group has no owner any more, and holds nothing.
     pub(super) fn lets_go(&mut self, group: &GroupName) {
         if let Some(lack) = self.state.lacking.get(group).map(|item| item.value.clone()) {
             self.set_lack(group, lack, false);
@@ -100,11 +101,11 @@ impl Change<'_> {
         self.state.held.remove(group);
     }
 
-    /// Its configuration changes while somebody runs it by the old one. What is not in the new one any
-    /// more stays with it until it is released.
+    /// The configuration of a running group changes. Whatever the new one drops stays held until the group is
+    /// released.
     pub(super) fn still_holds(&mut self, group: &GroupName, next: Option<&GroupConfig>) {
         if self.state.level() < Level::PATIENCE {
-            return; // a member would not know of it
+            return; // older members do not track this
         }
         let Some(entry) = self.state.groups.get(group) else { return };
         let (Some(owner), Some(config)) = (&entry.ownership.value.owner, &entry.config) else { return };

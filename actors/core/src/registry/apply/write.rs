@@ -1,5 +1,5 @@
-//! How objects are written: a revision moves only with its object's value, so that saying the same
-//! thing again does not make other decisions stale (R12).
+//! Helpers that write objects. A revision advances only when the value changes, so that a repeated command
+//! does not make other decisions stale (R12).
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Who may still call.
+//! Tests of credentials and revocation.
 
 use super::*;
 use crate::{

@@ -1,4 +1,4 @@
-//! What operators should know, as the registry notes it.
+//! Tests of the alerts that the registry records.
 
 use std::collections::BTreeSet;
 

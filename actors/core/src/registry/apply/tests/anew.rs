@@ -1,4 +1,4 @@
-//! R24, R35: what goes on when one server is left, and what never comes again.
+//! Tests of forced recovery: what is kept, and what is never reused (R24, R35).
 
 use std::collections::BTreeSet;
 

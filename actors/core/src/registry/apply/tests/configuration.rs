@@ -1,4 +1,4 @@
-//! R35: wishes and facts.
+//! R35: a new configuration changes desired state, but no runtime state.
 
 use super::*;
 use crate::{membership::knob::Setting, timing::Timing};

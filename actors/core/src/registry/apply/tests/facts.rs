@@ -1,4 +1,4 @@
-//! What is remembered of starts and stops.
+//! Tests of the start and stop history of resources.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! What the recovery ladder counts, and the history of failures.
+//! Tests of failure counters and the failure history.
 
 use super::*;
 

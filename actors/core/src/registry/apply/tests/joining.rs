@@ -1,4 +1,4 @@
-//! R23, R24: joining, and one history.
+//! R23, R24: joining, Raft ids and the cluster ID.
 
 use super::*;
 use crate::registry::{admission::Knock, state::Joiner};

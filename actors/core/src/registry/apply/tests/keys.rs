@@ -1,4 +1,4 @@
-//! New keys for a cluster that runs.
+//! Tests of online key rotation.
 
 use proptest::prelude::*;
 

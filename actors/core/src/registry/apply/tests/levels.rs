@@ -1,4 +1,4 @@
-//! Nothing is written that a member cannot read.
+//! Tests of feature levels: nothing is written that a member cannot read.
 
 use super::*;
 #[cfg(not(feature = "level-1"))]
@@ -49,7 +49,10 @@ fn the_level_rises_once_every_member_reads_more_and_not_before() {
     assert_eq!(raise(&mut play), None);
     assert_eq!(play.state.below(NEWER).into_iter().collect::<Vec<_>>(), ["momo".into()]);
     let refused = play.refused(Command::RaiseLevel { level: NEWER });
-    assert_eq!(refused.to_string(), "this needs level 2 of the registry, which is at 1: momo reads less");
+    assert_eq!(
+        refused.to_string(),
+        "this needs feature level 2, but the cluster is at level 1: momo must be upgraded first"
+    );
     announce(&mut play, "momo", 2);
     assert!(matches!(raise(&mut play), Some(Reply::Applied { .. })));
     assert_eq!(play.state.level(), NEWER);
@@ -167,7 +170,10 @@ fn a_configuration_needs_the_level_of_what_stands_in_it() {
     let mut play = announced([("kiki", 4), ("lala", 4), ("momo", 3)]);
     raise(&mut play);
     let refused = play.refused(push.clone());
-    assert_eq!(refused.to_string(), "this needs level 4 of the registry, which is at 3: momo reads less");
+    assert_eq!(
+        refused.to_string(),
+        "this needs feature level 4, but the cluster is at level 3: momo must be upgraded first"
+    );
     assert!(!play.state.is_soon_at(Level::TYPES), "momo has said so");
     announce(&mut play, "momo", 4);
     assert!(play.state.is_soon_at(Level::TYPES), "nobody has raised it yet");

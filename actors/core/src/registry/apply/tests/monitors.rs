@@ -1,4 +1,4 @@
-//! What monitors find.
+//! Tests of monitor results, suspension and simulated failures.
 
 use super::*;
 use crate::{placement::suspension::over, registry::state::Suspension};

@@ -1,4 +1,4 @@
-//! What operators want, and what is counted.
+//! Tests of operators' requests and of failure counters.
 
 use super::*;
 

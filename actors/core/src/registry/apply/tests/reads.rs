@@ -1,4 +1,4 @@
-//! R12: decisions name what they read.
+//! R12: a decision cites the revisions that it read.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! R35: what comes back of a backup, and what stays as it is now.
+//! R35: a restore changes desired state, but no runtime state.
 
 use super::*;
 use crate::registry::wishes::Wishes;

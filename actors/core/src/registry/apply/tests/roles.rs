@@ -1,4 +1,4 @@
-//! What agents note for each other.
+//! Tests of the attributes that agents share.
 
 use super::*;
 use crate::config::{TypedConfig, Value};

@@ -1,4 +1,4 @@
-//! AUTO_START: what is wanted when the cluster or a server starts.
+//! AUTO_START: the desired state of groups when the cluster or a server starts.
 
 use super::*;
 

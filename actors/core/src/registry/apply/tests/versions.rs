@@ -1,4 +1,4 @@
-//! The configurations that were.
+//! Tests of the configuration history.
 
 use super::*;
 use crate::registry::state::VERSIONS_RESOURCES_LIMIT;

@@ -1,4 +1,4 @@
-//! R25: who may say what of a mirrored volume.
+//! R25: which server may change a mirrored volume's state.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! What needs the third level, and what it changes of older commands.
+//! Tests of the commands of feature level 3, and of their effect on older commands.
 
 use super::*;
 use crate::registry::{Item, Level};
