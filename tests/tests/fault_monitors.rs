@@ -71,7 +71,7 @@ fn a_server_finds_what_it_has_lost_and_the_others_do_not() {
     let said = await_states(&cluster, "files", [Error; 3]);
     assert!(said.starts_with(&format!("reading {file}: No such file")), "{said}");
     let said = await_states(&cluster, "both", [Normal, Normal, Error]);
-    assert!(said.starts_with("2 of 2 are bad: link: interface public"), "{said}");
+    assert!(said.starts_with("2 of 2 have failed: link: interface public"), "{said}");
 
     cluster.lab().heal(2, &[Network::Public]).unwrap();
     await_states(&cluster, "link", [Normal; 3]);

@@ -59,7 +59,6 @@ pub enum Fault {
     #[error("`{word}` is not a modifier of `{kind}`")]
     Modifier {
         word: String,
-        /// Of which kind.
         kind: &'static str,
         /// The modifiers of this kind.
         allowed: &'static [&'static str],
@@ -67,9 +66,7 @@ pub enum Fault {
     /// A modifier of the kind, written before a name, or the other way round.
     #[error("`{word}` of `{kind}` is on the wrong side of the bracket")]
     OtherSide {
-        /// Which.
         word: &'static str,
-        /// Of which kind.
         kind: &'static str,
         /// The correct form.
         right: String,

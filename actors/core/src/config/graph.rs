@@ -1,7 +1,7 @@
-//! Whether what depends on one another can work: over the whole configuration, before it is in force.
+//! Validates the dependency graph of a whole configuration before it takes effect.
 //!
-//! What is asked for here is refused or warned about when a configuration is read. At run time a
-//! dependency that cannot be met only waits.
+//! Problems found here are errors or warnings when the configuration is read. At run time, a unit whose
+//! dependency cannot be met just waits.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -29,12 +29,10 @@ pub use fault::GraphFault;
 pub use names::{NameKind, NameProblem, name_problems};
 pub use pools::{PoolFault, PoolProblem, pool_problems};
 
-/// Who has dependencies: a group, or a resource outside every group with all its instances.
+/// The holder of dependencies: a group, or a standalone resource with all its instances.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Owner {
-    /// A failover group.
     Group(GroupName),
-    /// A resource outside every group.
     Resource(ResourceName),
 }
 
@@ -47,23 +45,19 @@ impl fmt::Display for Owner {
     }
 }
 
-/// One dependency of the configuration.
+/// The location of one dependency in the configuration.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Place {
-    /// Who has it.
     pub owner: Owner,
-    /// In which of its two lists.
     pub side: Side,
-    /// At which place in that list, from 0.
+    /// Its index in that list.
     pub index: usize,
 }
 
-/// Something wrong with a dependency, and which one it is.
+/// A problem with one dependency.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GraphProblem {
-    /// Where.
     pub place: Place,
-    /// What.
     pub fault: GraphFault,
 }
 
@@ -73,11 +67,10 @@ impl fmt::Display for GraphProblem {
     }
 }
 
-/// Everything that is wrong or doubtful about the dependencies of a configuration, in the order of
-/// their places.
+/// All errors and warnings about a configuration's dependencies, sorted by location.
 #[must_use]
 pub fn problems(config: &ClusterConfig) -> Vec<GraphProblem> {
-    // Types that are wrong have been told as such; what they would add is not missed here.
+    // Invalid types are reported elsewhere; do not report them again as missing.
     let tree = TypeTree::new(&config.types);
     let types_known = tree.is_ok();
     let graph = Graph::new(config, tree.unwrap_or_else(|_| TypeTree::built_in()));
@@ -93,18 +86,17 @@ pub fn problems(config: &ClusterConfig) -> Vec<GraphProblem> {
     problems
 }
 
-/// A group or definition with what matters here.
+/// A group or standalone resource in the graph.
 struct Node<'a> {
-    /// Its place among all nodes.
+    /// Its index in [`Graph::nodes`].
     at: usize,
     owner: Owner,
     start: &'a [StartDependency],
     stop: &'a [StopDependency],
     enabled: bool,
     complete: bool,
-    /// How many instances.
     instances: Instances,
-    /// Where it may run, pools aside.
+    /// The servers on which it may run, ignoring pools.
     servers: BTreeSet<&'a ServerName>,
     pools: &'a [PoolName],
 }
@@ -121,9 +113,9 @@ struct Graph<'a> {
     config: &'a ClusterConfig,
     tree: TypeTree,
     nodes: Vec<Node<'a>>,
-    /// Which nodes have a resource of this name.
+    /// The nodes that contain a resource of this name.
     by_name: BTreeMap<&'a ResourceName, Vec<usize>>,
-    /// Which nodes have a resource of this type, or of one that inherits from it.
+    /// The nodes that contain a resource of this type or of a subtype.
     by_type: BTreeMap<TypeName, Vec<usize>>,
 }
 
@@ -181,14 +173,15 @@ impl<'a> Graph<'a> {
         let ancestors = self.tree.ancestors(&type_name);
         for is_a in std::iter::once(type_name).chain(ancestors) {
             let of_type = self.by_type.entry(is_a).or_default();
-            // Nodes come one after the other, each with all its resources.
+            // Nodes are added in order, so a duplicate can only be the last entry.
             if of_type.last() != Some(&at) {
                 of_type.push(at);
             }
         }
     }
 
-    /// The nodes that a dependency of `from` can mean: not itself, but for other instances of its own.
+    /// The nodes that can satisfy a dependency of `from`. That includes `from` only if it has several
+    /// instances.
     fn targets(&self, from: usize, on: &Named) -> impl Iterator<Item = usize> {
         let alone = self.nodes[from].instances == Instances::One;
         self.members_of(on).iter().copied().filter(move |at| *at != from || !alone)
@@ -206,7 +199,7 @@ impl<'a> Graph<'a> {
     // --- names ------------------------------------------------------------------------------
 
     fn check_names(&self, node: &Node<'_>, types_known: bool, problems: &mut Vec<GraphProblem>) {
-        // What keeps away from others of its own type may be the first of them.
+        // A resource dispersed from its own type may be the only one of that type so far.
         let first = |d: &StartDependency| {
             let apart = matches!((&d.on, d.kind), (Named::Type(_), StartKind::Dispersion { .. }));
             apart && self.members_of(&d.on) == [node.at]
@@ -282,7 +275,7 @@ impl<'a> Graph<'a> {
             problems.push(node.problem(Side::Start, index, fault));
         }
         for (index, dependency) in node.stop.iter().enumerate() {
-            // One for stacks and one for always is no contradiction: the second one says more.
+            // A `shutdown` dependency and a plain one on the same target are not duplicates.
             let twice = node.stop[..index]
                 .iter()
                 .find(|other| other.on == dependency.on && other.shutdown == dependency.shutdown);
@@ -293,7 +286,7 @@ impl<'a> Graph<'a> {
         }
     }
 
-    /// What stops with another comes back with it only when it is told to.
+    /// Warns about a stop dependency without a pullup: the resource would not start again.
     fn check_return(&self, node: &Node<'_>, problems: &mut Vec<GraphProblem>) {
         let at = node.at;
         for (index, dependency) in node.stop.iter().enumerate() {
@@ -309,7 +302,7 @@ impl<'a> Graph<'a> {
         }
     }
 
-    /// Whether `on` means all that `other` means.
+    /// Whether `on` matches every node that `other` does.
     fn covers(&self, at: usize, on: &Named, other: &Named) -> bool {
         let members = self.members_of(on);
         self.targets(at, other).all(|target| members.binary_search(&target).is_ok())
@@ -317,11 +310,11 @@ impl<'a> Graph<'a> {
 
     // --- servers ----------------------------------------------------------------------------
 
-    /// Hard dependencies without `global` ask for the same server: is there one? What a dependency
-    /// can have depends on what its own dependencies leave it, so it is asked until nothing changes.
+    /// Checks that local hard dependencies have a server in common. Each narrows the servers of its
+    /// dependants in turn, so this iterates to a fixed point.
     fn check_servers(&self, problems: &mut Vec<GraphProblem>) {
         let mut left: Vec<BTreeSet<&ServerName>> = self.nodes.iter().map(|node| self.allowed(node)).collect();
-        let order = circle::order(self); // what others need comes first: mostly once is enough
+        let order = circle::order(self); // dependencies first, so one pass is usually enough
         loop {
             let mut changed = false;
             for (at, node) in order.iter().map(|at| (*at, &self.nodes[*at])) {
@@ -332,12 +325,12 @@ impl<'a> Graph<'a> {
                     let StartKind::Hard { global: false, .. } = dependency.kind else { continue };
                     let targets = || self.targets(at, &dependency.on);
                     if targets().all(|target| left[target].is_empty()) {
-                        continue; // told elsewhere, or at the one that is the cause
+                        continue; // reported elsewhere, or at its cause
                     }
                     let mut missing = left[at].clone();
                     for target in targets() {
                         if missing.is_empty() {
-                            break; // any one of a type will do: seldom more than a few are looked at
+                            break; // any resource of a type suffices, so this usually ends early
                         }
                         if !self.kept_apart(node, &self.nodes[target]) {
                             missing.retain(|server| !left[target].contains(server));
@@ -368,7 +361,7 @@ impl<'a> Graph<'a> {
         }
     }
 
-    /// Where a node may run at all: its list, and the lists of its pools.
+    /// The servers that both a node's list and its pools allow.
     fn allowed(&self, node: &Node<'a>) -> BTreeSet<&'a ServerName> {
         if node.pools.is_empty() {
             return node.servers.clone();
@@ -382,8 +375,8 @@ impl<'a> Graph<'a> {
         node.servers.iter().filter(in_pool).copied().collect()
     }
 
-    /// Whether two can never share a server, whichever it is: a server is in one pool at a time, and
-    /// completely exclusive groups share with no other.
+    /// Whether two nodes can never share a server: their pools are disjoint, or both are completely
+    /// exclusive.
     fn kept_apart(&self, a: &Node<'_>, b: &Node<'_>) -> bool {
         let pools = !a.pools.is_empty() && !b.pools.is_empty();
         (a.complete && b.complete) || (pools && !a.pools.iter().any(|pool| b.pools.contains(pool)))

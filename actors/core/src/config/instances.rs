@@ -1,4 +1,4 @@
-//! From definitions to instances: the groups of one that the cluster makes by itself.
+//! Generates a group of one for each instance of a standalone resource.
 
 use std::collections::BTreeMap;
 
@@ -7,19 +7,19 @@ use super::{
 };
 use crate::ids::{GroupName, ResourceName, ServerName};
 
-/// The name of the group that runs an instance: `db#1`. No name that people choose has a `#`.
+/// The name of an instance's group, such as `db#1`. Configured names cannot contain `#`.
 #[must_use]
 pub fn instance_name(resource: &ResourceName, number: u32) -> GroupName {
     GroupName::new(format!("{resource}#{number}"))
 }
 
-/// The resource whose instance a group is, from its name alone.
+/// The resource in the name of an instance's group.
 #[must_use]
 pub fn resource_of(group: &GroupName) -> Option<ResourceName> {
     group.as_str().split_once('#').map(|(resource, _)| resource.into())
 }
 
-/// Every group that there is to run: those of the file and one for each instance.
+/// All units: the configured groups, and one for each instance.
 #[must_use]
 pub fn units(config: &ClusterConfig) -> BTreeMap<GroupName, GroupConfig> {
     let mut units = config.groups.clone();

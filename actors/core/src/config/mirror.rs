@@ -1,4 +1,4 @@
-//! A mirrored disk as operators wish it.
+//! The configuration of a mirrored disk, and its automatic monitors.
 
 use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
@@ -13,61 +13,54 @@ use crate::{
     time::millis,
 };
 
-/// The port of mirror data (C5).
+/// The default TCP port for replication, as in CLUSTERPRO.
 pub const MIRROR_PORT: u16 = 29051;
 
-/// A device kept on every server of its group (C5). The volume is called like the resource.
+/// A block device replicated to every server of its group. The volume has the resource's name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MirrorDiskConfig {
     /// The data area: a block device, or a file.
     pub data: PathBuf,
     /// The management area: a block device or a file of at least 10 MB, used by nothing else.
     pub metadata: PathBuf,
-    /// The size of a data area that is a file, in bytes; the file is made when it is missing.
+    /// The size in bytes of a data area that is a file. A missing file is created.
     pub size: Option<u64>,
-    /// Other places on single servers.
     pub per_server: BTreeMap<ServerName, MirrorAreas>,
-    /// The name under which the device appears besides `/dev/tasuki/NAME`.
+    /// An additional name for the device, besides `/dev/tasuki/NAME`.
     pub device: Option<PathBuf>,
-    /// Where it is mounted; nowhere when not given: then programs use the device.
+    /// The mount point. Without one, programs use the raw device.
     pub mount: Option<PathBuf>,
-    /// The file system.
     pub filesystem: String,
-    /// Options of its mount.
     pub mount_options: Vec<String>,
-    /// Whether it is checked before it is mounted.
+    /// Whether fsck runs before the mount.
     pub check: bool,
-    /// The network for mirror data; the first with that use otherwise, or the first interconnect.
+    /// The network for replication; by default the first mirror network, or else the first interconnect.
     pub network: Option<NetworkName>,
-    /// The TCP port of mirror data, the same for all volumes on a server.
+    /// The TCP port for replication, the same for all volumes on a server.
     pub port: u16,
-    /// How the first copy comes about.
     pub initial: InitialCopy,
-    /// A copy that comes back is brought up to date by itself.
+    /// Whether a replica that returns is resynced automatically.
     pub automatic: bool,
-    /// When the own disk fails: go on through the peer, or fail the resource.
     pub on_disk_failure: OnDiskFailure,
-    /// A peer that does not answer a write for so long is put out; zero: it is waited for as long as
-    /// its stream stands.
+    /// A peer that does not acknowledge a write in this time is dropped. Zero waits as long as it is
+    /// connected.
     #[serde(with = "millis")]
     pub peer_timeout: Duration,
-    /// A resync copies at least so many bytes a second, whatever else is written.
+    /// The minimum resync rate in bytes per second, regardless of application writes.
     pub resync_floor: u64,
-    /// And at most so many; zero for no limit.
+    /// The maximum; zero for no limit.
     pub resync_ceiling: u64,
-    /// How frames are made smaller.
     pub compression: Compression,
-    /// How the device comes about; the best that the kernel has when not given.
+    /// By default the best that the kernel offers.
     pub backend: Option<DeviceBackend>,
-    /// Also exported over TCP with TLS, at this port of the mirror network.
+    /// Also exports the volume over NBD with TLS, on this port of the mirror network.
     pub export_port: Option<u16>,
-    /// How long opening, fsck and mount may take together.
+    /// The timeout for opening, fsck and mount together.
     #[serde(with = "millis")]
     pub start_timeout: Duration,
-    /// How long unmounting may take.
+    /// The timeout for unmounting.
     #[serde(with = "millis")]
     pub stop_timeout: Duration,
-    /// What becomes of who is still in the mount when it is to be taken off.
     #[serde(default, skip_serializing_if = "MountUsers::is_usual")]
     pub mount_users: MountUsers,
 }
@@ -75,47 +68,45 @@ pub struct MirrorDiskConfig {
 /// The areas of one server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MirrorAreas {
-    /// The data area.
     pub data: PathBuf,
-    /// The management area.
     pub metadata: PathBuf,
 }
 
-/// How the first copy comes about (C5: initial mkfs).
+/// How a new volume is initialised.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum InitialCopy {
-    /// A file system is made on the first primary, unless one is found there, and everything is
-    /// copied.
+    /// Creates a file system on the first primary, unless it has one, then copies everything.
     #[default]
     Mkfs,
-    /// As `Mkfs`, over whatever is found: said twice.
+    /// Like `Mkfs`, but overwrites an existing file system.
     MkfsAnyway,
-    /// What is on the first primary is kept and copied.
+    /// Keeps the first primary's data, and copies it.
     Copy,
-    /// All copies are equal already: nothing is copied.
+    /// The replicas are already identical.
     KnownEqual,
 }
 
-/// What becomes of a volume whose own disk fails under a primary.
+/// The response to a failure of the primary's local disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum OnDiskFailure {
-    /// It goes on through the peer's disk.
+    /// Continue on the peer's disk.
     #[default]
     Diskless,
-    /// Its I/O fails, and the group moves.
+    /// Return I/O errors, and fail over.
     Fail,
 }
 
-/// What becomes of who is still in a mount that is to be taken off.
+/// The treatment of processes that still use a mount when it is to be unmounted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum MountUsers {
-    /// They are told to end, and killed if they do not.
+    /// Terminate them, then kill them.
     #[default]
     End,
-    /// They are waited for, and keep the disk where it is if they stay. What is of its own group is ended.
+    /// Wait for them; the disk stays mounted if they do not exit. The group's own processes are still
+    /// terminated.
     Wait,
 }
 
@@ -125,11 +116,10 @@ impl MountUsers {
     }
 }
 
-/// How frames are made smaller.
+/// The compression of replication traffic.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Compression {
-    /// Not at all.
     #[default]
     None,
     /// Fast.
@@ -138,7 +128,7 @@ pub enum Compression {
     Zstd,
 }
 
-/// How a block device comes about.
+/// The kernel interface that provides the block device.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DeviceBackend {
@@ -191,11 +181,11 @@ impl MirrorDiskConfig {
     }
 }
 
-/// How often the automatic monitors of a mirrored disk look.
+/// The interval of a mirrored disk's automatic monitors.
 const LOOK_EVERY: Duration = Duration::from_secs(10);
 
 impl MonitorConfig {
-    /// The monitor of a mirrored disk that comes by itself (C12): it only shows, and mends nothing.
+    /// An automatic monitor of a mirrored disk. It only reports, and triggers no recovery.
     #[must_use]
     pub fn of_mirror(kind: MonitorKind, disk: &ResourceName, servers: &[ServerName]) -> Self {
         Self {
@@ -219,7 +209,7 @@ impl MonitorConfig {
     }
 }
 
-/// Every mirrored disk, by the names of its group and of itself.
+/// Every mirrored disk, sorted by group name and resource name.
 pub fn mirror_disks(
     groups: &BTreeMap<GroupName, GroupConfig>,
 ) -> impl Iterator<Item = (&GroupName, &GroupConfig, &ResourceName, &MirrorDiskConfig)> {
@@ -232,9 +222,9 @@ pub fn mirror_disks(
     })
 }
 
-/// The monitors that come by themselves with mirrored disks (C12): `mdw1` for the copy and `mdnw1`
-/// for the link of the first, and so on; not where one of that kind watches the disk already. A
-/// number whose name something else has is followed by the next free one.
+/// The automatic monitors of mirrored disks, named as in CLUSTERPRO: `mdw1` for the first disk's replica,
+/// `mdnw1` for its link, and so on. Skipped if the disk already has a monitor of that kind. If a name is
+/// taken, the next free number is used.
 #[must_use]
 pub fn mirror_monitors(
     groups: &BTreeMap<GroupName, GroupConfig>,

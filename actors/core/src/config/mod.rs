@@ -1,7 +1,6 @@
-//! What operators wish, after the configuration file was read and checked.
+//! The validated cluster configuration, as the registry stores it and placement reads it.
 //!
-//! The file itself (TOML, with its units and its error messages) is the matter of `node/config`;
-//! these types are what the registry keeps and what decisions read.
+//! Parsing the TOML file, with its units and error messages, is in `node/config`.
 
 use std::{collections::BTreeMap, net::IpAddr, path::PathBuf, time::Duration};
 
@@ -54,22 +53,19 @@ pub use web::{WEB_ADDRESS, WEB_COMMENT, WEB_GROUP, web_address};
 /// A whole cluster definition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterConfig {
-    /// Settings of the cluster itself.
     pub settings: ClusterSettings,
-    /// Servers, by name.
     pub servers: BTreeMap<ServerName, ServerConfig>,
-    /// Groups, by name: those that operators wrote, not those that definitions make.
+    /// The configured groups, without those generated for instances.
     pub groups: BTreeMap<GroupName, GroupConfig>,
-    /// Resource types that users added.
+    /// User-defined resource types.
     #[serde(default)]
     pub types: BTreeMap<TypeName, TypeConfig>,
     /// Server pools, without `Free` and `Generic`.
     #[serde(default)]
     pub pools: BTreeMap<PoolName, PoolConfig>,
-    /// Resources outside every group.
+    /// Standalone resources.
     #[serde(default)]
     pub resources: BTreeMap<ResourceName, ResourceDefinition>,
-    /// Monitors.
     #[serde(default)]
     pub monitors: BTreeMap<MonitorName, MonitorConfig>,
 }
@@ -77,13 +73,11 @@ pub struct ClusterConfig {
 /// Settings of the cluster as a whole.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterSettings {
-    /// The cluster's name.
     pub name: String,
-    /// For people.
     pub comment: String,
-    /// Every time, derived from `detect`.
+    /// The timeouts, derived from `detect`.
     pub timing: Timing,
-    /// The smallest `detect` that the cluster may set by itself, where that is not the usual one.
+    /// Overrides the lowest `detect` that the cluster may choose automatically.
     #[serde(with = "millis::optional", default, skip_serializing_if = "Option::is_none")]
     pub least_detect: Option<Duration>,
     /// How long a cold start waits for a group's home server before another one is chosen.
@@ -103,19 +97,19 @@ pub struct ClusterSettings {
     /// Fencing devices, by name.
     #[serde(default)]
     pub fences: BTreeMap<FenceName, FenceConfig>,
-    /// What becomes of a server whose synchronisation service, or one of its watchers, hangs.
+    /// The response to a hang of a server's synchronisation service, or of one of its watchers.
     #[serde(default)]
     pub on_hang: OnHang,
-    /// Who is told of alerts.
+    /// The recipients of alerts.
     #[serde(default, skip_serializing_if = "Notify::is_empty")]
     pub notify: Box<Notify>,
 }
 
-/// What becomes of a server that hangs (`on_hang`).
+/// The response to a hung server (`on_hang`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum OnHang {
-    /// Everything on it is killed, as at a lease's end, and a new node starts.
+    /// Kill all its resources, as at lease expiry, and start a new node.
     #[default]
     Stop,
     /// The machine is reset; where that is not permitted, everything is killed.
@@ -123,16 +117,16 @@ pub enum OnHang {
 }
 
 impl ClusterSettings {
-    /// The names that the reference system has for three of the times.
+    /// Three timeouts under their Oracle Clusterware names.
     #[must_use]
     pub fn named_times(&self) -> [(&'static str, Duration); 3] {
         let timing = &self.timing;
         [
-            // A server that is not heard for so long is put out.
+            // A server that is silent for this long is evicted.
             ("misscount", timing.lease),
-            // Shared storage that does not answer for so long is lost.
+            // Shared storage that is unresponsive for this long counts as lost.
             ("disktimeout", self.votes.disk_timeout),
-            // What a server that is put out has to be gone.
+            // The time that an evicted server has to stop.
             ("reboottime", timing.guard_budget + timing.watchdog_cost()),
         ]
     }
@@ -145,11 +139,9 @@ pub struct Network {
     pub subnet: IpAddr,
     /// The subnet's prefix length.
     pub prefix: u8,
-    /// What it is used for.
     pub uses: Vec<NetworkUse>,
 }
 
-/// What a network is used for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum NetworkUse {
@@ -157,7 +149,7 @@ pub enum NetworkUse {
     Public,
     /// Between servers.
     Interconnect,
-    /// Mirror data.
+    /// Replication traffic.
     Mirror,
 }
 
@@ -170,7 +162,7 @@ pub enum HeartbeatPath {
         /// The network.
         network: NetworkName,
     },
-    /// A serial cross cable.
+    /// A null-modem serial cable.
     Com {
         /// The device, `/dev/ttyS0` by default.
         device: PathBuf,
@@ -183,8 +175,8 @@ pub enum HeartbeatPath {
 }
 
 impl HeartbeatPath {
-    /// Its name among the paths: a network's own, else kind and device (`com:/dev/ttyS0`), which
-    /// no network can be called.
+    /// A path's name: that of its network, or its kind and device (`com:/dev/ttyS0`), which cannot clash with
+    /// a network name.
     #[must_use]
     pub fn name(&self) -> NetworkName {
         match self {
@@ -206,17 +198,15 @@ impl HeartbeatPath {
 pub struct ServerConfig {
     /// Position in the file, from 1: the lowest number breaks ties.
     pub number: u32,
-    /// For people.
     pub comment: String,
     /// Its address on each network.
     pub addresses: BTreeMap<NetworkName, IpAddr>,
-    /// What it does in the cluster.
     #[serde(default)]
     pub role: Role,
-    /// What it may be lost together with: a rack, a site. Votes are spread over these.
+    /// Its failure domain, such as a rack or a site. Voters are spread over domains.
     #[serde(default)]
     pub domain: Option<String>,
-    /// The devices that fence it: levels in order, and within a level all of them must confirm.
+    /// Its fencing levels, tried in order. All devices of a level must confirm.
     #[serde(default)]
     pub fencing: Vec<Vec<FenceName>>,
 }
@@ -224,17 +214,13 @@ pub struct ServerConfig {
 /// One failover group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupConfig {
-    /// For people.
     pub comment: String,
     /// Servers that may run it; the first is its home.
     pub servers: Vec<ServerName>,
     /// Whether it starts with the cluster.
     pub startup: Startup,
-    /// Whether it goes elsewhere by itself when its server fails.
     pub failover: Automatic,
-    /// Whether it goes home by itself.
     pub failback: Automatic,
-    /// Its resources.
     pub resources: BTreeMap<ResourceName, ResourceConfig>,
     /// Whether it shares its server with other exclusive groups.
     #[serde(default)]
@@ -242,25 +228,25 @@ pub struct GroupConfig {
     /// How one of its servers is chosen.
     #[serde(default)]
     pub placement: Placement,
-    /// Only servers that are in one of these pools; empty means any.
+    /// Restricts it to servers in these pools; empty means any server.
     #[serde(default)]
     pub pools: Vec<PoolName>,
-    /// How much of a server it takes; what balancing adds up.
+    /// Its weight in balanced placement.
     #[serde(default = "one")]
     pub load: u32,
-    /// Whether anything may start it.
+    /// Whether it may be started.
     #[serde(default = "yes")]
     pub enabled: bool,
-    /// What it asks of resources outside itself to start.
+    /// Its start dependencies on resources outside the group.
     #[serde(default)]
     pub start: Vec<StartDependency>,
-    /// Which resources outside itself take it down with them.
+    /// Its stop dependencies on resources outside the group.
     #[serde(default)]
     pub stop: Vec<StopDependency>,
-    /// The resource whose instance it is, when a definition made it.
+    /// Set if the group was generated for an instance.
     #[serde(default)]
     pub instance: Option<InstanceOf>,
-    /// What becomes of it when its server loses its lease.
+    /// The action when its server loses its lease.
     #[serde(default)]
     pub on_quorum_loss: QuorumLoss,
 }
@@ -299,11 +285,11 @@ impl Default for GroupConfig {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Startup {
-    /// It does, whatever it was before.
+    /// Regardless of its earlier desired state.
     #[default]
     #[serde(alias = "auto")]
     Always,
-    /// It does if it was wanted before.
+    /// If its desired state was online.
     Restore,
     /// An operator starts it.
     #[serde(alias = "manual")]
@@ -314,7 +300,7 @@ pub enum Startup {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Placement {
-    /// The first of the list that can take it.
+    /// The first eligible server in the list.
     #[default]
     Ordered,
     /// The one with the least load.
@@ -325,54 +311,49 @@ pub enum Placement {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Exclusive {
-    /// It shares it with anything.
     #[default]
     No,
-    /// It takes a server without another exclusive group when there is one. After a failover
-    /// without any other choice it shares one rather than not run.
+    /// It avoids servers with another exclusive group, but shares one after a failover if there is no
+    /// alternative.
     Normal,
-    /// It never shares a server with another exclusive group, and rather does not run.
+    /// It never shares a server with another exclusive group, even if it then cannot run.
     Complete,
 }
 
-/// By itself, or only when an operator says so.
+/// Whether an action is automatic or left to an operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Automatic {
-    /// By itself.
     Auto,
-    /// When an operator says so.
     Manual,
 }
 
 /// One resource of a group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ResourceConfig {
-    /// For people.
     pub comment: String,
-    /// What must be online before it; `None` follows the default: floating addresses before
+    /// The resources that must be online before it. `None` selects the default order: addresses, storage,
     /// programs.
     pub depends_on: Option<Vec<ResourceName>>,
-    /// What to do when it does not start, or ends by itself.
+    /// Recovery from a failed start or an unexpected exit.
     pub on_start_failure: StartFailurePolicy,
-    /// What to do when it does not stop.
+    /// Recovery from a failed stop.
     pub on_stop_failure: StopFailurePolicy,
-    /// Online for this long, its counters start again: UPTIME_THRESHOLD.
+    /// UPTIME_THRESHOLD: the uptime after which its failure counters are reset.
     #[serde(with = "millis", default = "a_minute")]
     pub uptime_threshold: Duration,
-    /// So many failures within the interval, and it is given up: FAILURE_THRESHOLD. Zero: never.
+    /// FAILURE_THRESHOLD: the failures within the interval after which recovery stops. Zero means no limit.
     #[serde(default)]
     pub failure_threshold: u32,
-    /// FAILURE_INTERVAL; zero counts nothing.
+    /// FAILURE_INTERVAL. Zero disables the threshold.
     #[serde(with = "millis", default)]
     pub failure_interval: Duration,
-    /// The type as it was given, when it is not a built-in one.
+    /// The name of its type, if that is user-defined.
     #[serde(default)]
     pub type_name: Option<TypeName>,
-    /// What its programs find as `_CRS_NAME`, by name in capitals.
+    /// Passed to its programs as `_CRS_*` variables. Keys are in upper case.
     #[serde(default)]
     pub attributes: BTreeMap<String, String>,
-    /// What it is.
     pub kind: ResourceKind,
 }
 
@@ -407,9 +388,9 @@ pub enum ResourceKind {
     Exec(ExecConfig),
     /// An address that moves with the group.
     FloatingIp(FloatingIpConfig),
-    /// A device kept on every server of the group.
+    /// A block device replicated to every server of the group.
     MirrorDisk(MirrorDiskConfig),
-    /// Of any other type: what its table says.
+    /// Any table-driven type.
     Typed(TypedConfig),
 }
 
@@ -423,76 +404,71 @@ pub struct ExecConfig {
     /// Synchronous: the start command must end with 0. Asynchronous: it keeps running and is
     /// watched.
     pub wait: bool,
-    /// Runs as this user; as Tasuki's own otherwise.
+    /// By default Tasuki's own user.
     pub user: Option<String>,
-    /// Working directory.
     pub directory: Option<PathBuf>,
-    /// More environment.
+    /// Additional environment variables.
     pub environment: BTreeMap<String, String>,
-    /// Where each server has more of it, for what must not stand in the configuration. Needs level 7 of the
-    /// registry.
+    /// A file on each server with more variables, for secrets. Needs feature level 7.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub environment_file: Option<PathBuf>,
     /// How long the start command may take.
     #[serde(with = "millis")]
     pub start_timeout: Duration,
-    /// How long the stop command, and what runs, may take to end.
+    /// How long the stop command and the running processes may take to exit.
     #[serde(with = "millis")]
     pub stop_timeout: Duration,
-    /// Asynchronous only: its end is a failure of its own. Where a `pid` monitor watches it, that
-    /// one's recovery holds, whatever this says.
+    /// Asynchronous only: whether its exit is a failure. If a `pid` monitor watches it, that monitor's
+    /// recovery applies instead.
     pub watch: bool,
-    /// How it is looked at while it is online.
+    /// Its health check.
     #[serde(default)]
     pub check: Option<CheckConfig>,
-    /// It only reads: where its group's `on_quorum_loss` is `read_only` it runs on without a lease,
-    /// also while somebody else runs the whole group.
+    /// It only reads. If its group's `on_quorum_loss` is `read_only`, it keeps running without a lease, even
+    /// while another server runs the group.
     #[serde(default)]
     pub read_only: bool,
-    /// `start` only configures something: nothing that it starts goes on running, or what does is
-    /// somebody else's to stop.
+    /// `start` only configures something, and leaves no process that Tasuki has to stop.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub only_configures: bool,
-    /// What the start command, and what it leaves running, may use at most. Needs level 5 of the registry.
+    /// Limits for the start command and its descendants. Needs feature level 5.
     #[serde(default, skip_serializing_if = "ProgramLimits::is_none")]
     pub limits: ProgramLimits,
-    /// Command line for a server that is back after a failure while another one runs the resource. Needs
-    /// level 5 of the registry.
+    /// Runs on a server that returns after a failure while another server runs the resource. Needs feature
+    /// level 5.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recover: Option<Vec<String>>,
 }
 
-/// What a program may use at most of its server.
+/// A program's resource limits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProgramLimits {
-    /// Files that each of its processes has open.
+    /// Open files per process.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub open_files: Option<u32>,
     /// Bytes of memory, all of its processes together.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory: Option<u64>,
-    /// Processor time of all of them, in percent of one processor.
+    /// Total CPU time, in percent of one CPU.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cpu_percent: Option<u32>,
 }
 
 impl ProgramLimits {
-    /// Nothing is limited.
     #[must_use]
     pub fn is_none(&self) -> bool {
         *self == Self::default()
     }
 
-    /// Whether they hold for all processes together, which only a control group can see to.
+    /// Whether any limit applies to all processes together, which needs a cgroup.
     #[must_use]
     pub fn need_control_group(&self) -> bool {
         self.memory.is_some() || self.cpu_percent.is_some()
     }
 }
 
-/// A command that says how a resource does, by its exit code: 0 online, 1 ended, 2 ended as
-/// planned, 3 unknown, 4 intermediate, anything else failed. The first line that it prints is the
-/// resource's STATE_DETAILS.
+/// A health check command. Exit codes: 0 online, 1 ended, 2 ended as planned, 3 unknown, 4 intermediate,
+/// anything else failed. Its first line of output becomes the resource's STATE_DETAILS.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CheckConfig {
     /// Program and arguments.
@@ -500,7 +476,6 @@ pub struct CheckConfig {
     /// CHECK_INTERVAL.
     #[serde(with = "millis")]
     pub interval: Duration,
-    /// How long it may take.
     #[serde(with = "millis")]
     pub timeout: Duration,
 }
@@ -528,8 +503,8 @@ impl ExecConfig {
         }
     }
 
-    /// Adds what its commands find in their environment. Whoever starts one reads the file that
-    /// [`ENVIRONMENT_FILE`] names.
+    /// Adds its variables to a command's environment. The launcher reads the file that [`ENVIRONMENT_FILE`]
+    /// names.
     pub fn tell(&self, environment: &mut BTreeMap<String, String>) {
         environment.extend(self.environment.clone());
         if let Some(file) = &self.environment_file {
@@ -538,47 +513,45 @@ impl ExecConfig {
     }
 }
 
-/// Names a file with more environment to whoever starts a program; the program does not see it.
+/// Passes the path of the environment file to the launcher. The program does not see this variable.
 pub const ENVIRONMENT_FILE: &str = "TASUKI_ENVIRONMENT_FILE";
 
-/// A floating address.
+/// A floating IP address.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FloatingIpConfig {
-    /// The address.
     pub address: IpAddr,
     /// Prefix length; that of the network it belongs to when not given.
     pub prefix: u8,
-    /// The interface (`ADDRESS%DEVICE`); the one that carries the subnet otherwise. `eth0:web` also says what
-    /// the address is called there, which needs level 6 of the registry.
+    /// The interface (`ADDRESS%DEVICE`); by default the one that carries the subnet. `eth0:web` also sets a
+    /// label, which needs feature level 6.
     pub device: Option<String>,
-    /// Another address on single servers.
+    /// A different address for individual servers.
     pub per_server: BTreeMap<ServerName, IpAddr>,
-    /// What only some addresses have. Needs level 6 of the registry.
+    /// Needs feature level 6.
     #[serde(default, skip_serializing_if = "AddressExtras::is_none")]
     pub extras: AddressExtras,
 }
 
-/// What to do when a resource does not start.
+/// The escalation policy for a failed start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StartFailurePolicy {
-    /// More tries on the same server.
+    /// Retries on the same server.
     pub retries: u32,
-    /// How often a server may hand the group on because of this resource.
+    /// Failovers that this resource may cause, per server.
     pub failovers: u32,
     /// When both are used up.
     pub last: FinalAction,
 }
 
-/// What to do when a resource does not stop.
+/// The escalation policy for a failed stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StopFailurePolicy {
-    /// More tries.
     pub retries: u32,
     /// When they are used up.
     pub last: FinalAction,
 }
 
-/// The last rung.
+/// The last escalation step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum FinalAction {
@@ -595,7 +568,7 @@ pub enum FinalAction {
 }
 
 impl ClusterConfig {
-    /// Every resource, in groups and outside of them.
+    /// Every resource, in groups and standalone.
     pub fn all_resources(&self) -> impl Iterator<Item = &ResourceConfig> {
         let members = self.groups.values().flat_map(|group| group.resources.values());
         members.chain(self.resources.values().map(|definition| &definition.resource))

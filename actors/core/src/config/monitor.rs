@@ -1,4 +1,4 @@
-//! Monitors: what is looked at, how often, and what follows when it is found bad.
+//! The configuration of monitors: what they probe, how often, and how they recover from a failure.
 
 use std::{net::IpAddr, path::PathBuf, time::Duration};
 
@@ -11,37 +11,32 @@ use crate::{
     time::millis,
 };
 
-/// One monitor.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MonitorConfig {
-    /// For people.
     pub comment: String,
-    /// What it looks at.
     pub kind: MonitorKind,
-    /// Between the end of one look and the next.
+    /// From the end of one probe to the start of the next.
     #[serde(with = "millis")]
     pub interval: Duration,
-    /// How long one look may take.
+    /// The timeout for one probe.
     #[serde(with = "millis")]
     pub timeout: Duration,
-    /// Looks that may fail in a row before that is a finding.
+    /// Consecutive failed probes that are tolerated before the monitor reports a failure.
     pub retries: u32,
-    /// From the start of what it watches to the first look.
+    /// From the start of its target to the first probe.
     #[serde(with = "millis")]
     pub start_delay: Duration,
-    /// Whether it looks always or only while its target runs.
     pub timing: MonitorTiming,
     /// The resource that it watches: needed by `pid`, and for `while_active`.
     pub target: Option<ResourceName>,
     /// The nice value of its programs.
     pub nice: i8,
-    /// The servers that look; empty means all.
+    /// The servers on which it runs; empty means all.
     pub servers: Vec<ServerName>,
-    /// What follows a finding.
     pub recovery: RecoveryConfig,
 }
 
-/// What a monitor looks at.
+/// The kinds of monitor.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "type", rename_all = "snake_case")]
 pub enum MonitorKind {
@@ -61,16 +56,15 @@ pub enum MonitorKind {
     Exec {
         /// Program and arguments.
         command: Vec<String>,
-        /// Runs as this user; as Tasuki's own otherwise.
+        /// By default Tasuki's own user.
         user: Option<String>,
-        /// Working directory.
         directory: Option<PathBuf>,
     },
-    /// This server's copy of a mirrored disk (mdw).
+    /// This server's replica of a mirrored disk (CLUSTERPRO's mdw).
     Mirror,
-    /// The link between the copies of a mirrored disk (mdnw).
+    /// The link between the replicas of a mirrored disk (CLUSTERPRO's mdnw).
     MirrorLink,
-    /// Anything else: a kind of look by its name, with its values. Only who looks knows the kinds.
+    /// Any other kind of probe, by name and values. Only the code that runs probes knows these kinds.
     Look(TypedConfig),
 }
 
@@ -88,7 +82,7 @@ impl MonitorKind {
         }
     }
 
-    /// The level of the registry in which it can stand.
+    /// The feature level that the registry needs to store it.
     #[must_use]
     pub fn level(&self) -> Level {
         match self {
@@ -104,15 +98,15 @@ impl MonitorKind {
         matches!(self, Self::Mirror | Self::MirrorLink)
     }
 
-    /// Whether what it finds may be so for every server: then it says something of this one only when
-    /// another one is better off.
+    /// Whether its target is external, so that it may fail on all servers alike. A failure then counts only
+    /// if the probe succeeds on another server.
     #[must_use]
     pub fn is_outside(&self) -> bool {
         matches!(self, Self::Ip { .. } | Self::IpAny { .. })
     }
 }
 
-/// When a monitor looks.
+/// When a monitor is active.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum MonitorTiming {
@@ -122,35 +116,33 @@ pub enum MonitorTiming {
     WhileActive,
 }
 
-/// What follows a finding: restarts, then failovers, then the final action.
+/// A monitor's escalation policy: restarts, then failovers, then the final action.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecoveryConfig {
-    /// What is mended.
     pub target: RecoveryTarget,
-    /// How often it is restarted on the same server.
+    /// Restarts on the same server.
     pub restarts: u32,
-    /// How often a server may hand it on because of this monitor.
+    /// Failovers that this monitor may cause, per server.
     pub failovers: u32,
     /// When both are used up.
     pub last: FinalAction,
 }
 
 impl RecoveryConfig {
-    /// Whether nothing at all follows a finding.
+    /// Whether a failure triggers no action.
     #[must_use]
     pub fn is_nothing(&self) -> bool {
         self.restarts == 0 && self.failovers == 0 && self.last == FinalAction::None
     }
 }
 
-/// What a monitor's recovery mends.
+/// The resources that a monitor's recovery acts on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RecoveryTarget {
-    /// A resource, and what depends on it.
+    /// A resource and its dependants.
     Resource(ResourceName),
-    /// A group.
     Group(GroupName),
-    /// Every group on the server that found it.
+    /// Every group on the server where the monitor failed.
     Cluster,
 }

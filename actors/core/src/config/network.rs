@@ -1,4 +1,4 @@
-//! Which addresses belong to which network.
+//! Subnet membership, and the per-server settings of floating IP addresses.
 
 use std::{collections::BTreeMap, net::IpAddr};
 
@@ -29,28 +29,28 @@ impl Network {
     }
 }
 
-/// What only some addresses have.
+/// The less common settings of a floating IP address.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AddressExtras {
-    /// The server whose address it is: on others it is INTERMEDIATE.
+    /// Its home server. On any other server it is INTERMEDIATE.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub home: Option<ServerName>,
-    /// The resource that says for it whether its subnet is there; nothing, and it looks itself.
+    /// The `network` resource that monitors its subnet. Without one, the address monitors its own link.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub network: Option<ResourceName>,
-    /// Another interface on single servers.
+    /// A different interface for individual servers.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub devices: BTreeMap<ServerName, String>,
 }
 
 impl AddressExtras {
-    /// Whether it is an address like most.
+    /// Whether none of them is set.
     #[must_use]
     pub fn is_none(&self) -> bool {
         *self == Self::default()
     }
 
-    /// What keeps it from its full service on a server, for people.
+    /// The reason, for display, why the address is INTERMEDIATE on a server.
     #[must_use]
     pub fn short_of(&self, server: &ServerName) -> Option<String> {
         let home = self.home.as_ref().filter(|home| *home != server)?;
@@ -59,19 +59,19 @@ impl AddressExtras {
 }
 
 impl FloatingIpConfig {
-    /// The address that it is on a server.
+    /// The address on a server.
     #[must_use]
     pub fn on(&self, server: &ServerName) -> IpAddr {
         self.per_server.get(server).copied().unwrap_or(self.address)
     }
 
-    /// Whether it has a name of its own on its interface.
+    /// Whether it has an interface label, as in `eth0:web`.
     #[must_use]
     pub fn is_labelled(&self) -> bool {
         self.device.as_ref().is_some_and(|device| device.contains(':'))
     }
 
-    /// The interface that was named for it on a server.
+    /// Its configured interface on a server.
     #[must_use]
     pub fn device_on(&self, server: &ServerName) -> Option<&String> {
         self.extras.devices.get(server).or(self.device.as_ref())
@@ -79,7 +79,7 @@ impl FloatingIpConfig {
 }
 
 impl GroupConfig {
-    /// Its floating addresses, as they are on a server.
+    /// Its floating IP addresses on a server.
     pub fn addresses_on(&self, server: &ServerName) -> impl Iterator<Item = (&ResourceName, IpAddr)> {
         self.resources.iter().filter_map(move |(name, resource)| match &resource.kind {
             ResourceKind::FloatingIp(floating) => Some((name, floating.on(server))),
@@ -87,8 +87,8 @@ impl GroupConfig {
         })
     }
 
-    /// Its resources that look after their own cable on a server, each with an address of the subnet: floating
-    /// addresses, but for those that a network resource looks for, and these.
+    /// The resources that monitor their own link on a server, each with an address in its subnet: `network`
+    /// resources, and floating IP addresses that have none.
     pub fn on_cables(&self, server: &ServerName) -> impl Iterator<Item = (&ResourceName, IpAddr)> {
         self.resources.iter().filter_map(move |(name, resource)| {
             let address = match &resource.kind {

@@ -1,4 +1,4 @@
-//! Who is told of alerts, and how: `[notify.mail]`, `[notify.webhook]` and `[notify.programs]`.
+//! The configuration of alert notifications: `[notify.mail]`, `[notify.webhook]` and `[notify.programs]`.
 
 use std::{collections::BTreeSet, fmt, path::PathBuf};
 
@@ -6,20 +6,17 @@ use serde::{Deserialize, Serialize};
 
 use crate::registry::alerts::Severity;
 
-/// A way to people.
+/// A notification channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Outlet {
-    /// Mail.
     Mail,
-    /// A request to a web server.
     Webhook,
-    /// Programs on the server that leads.
+    /// Programs run on the leader.
     Programs,
 }
 
 impl Outlet {
-    /// All of them.
     pub const ALL: [Self; 3] = [Self::Mail, Self::Webhook, Self::Programs];
 
     /// As in the configuration.
@@ -39,16 +36,16 @@ impl fmt::Display for Outlet {
     }
 }
 
-/// Which alerts are told; the kinds that are told by themselves, where nothing is said.
+/// Selects the alerts to send. If empty, the default kinds are sent.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Wanted {
-    /// All that matter so much, or more.
+    /// All alerts of at least this severity.
     pub level: Option<Severity>,
     /// All of these kinds.
     pub kinds: BTreeSet<String>,
 }
 
-/// Everything that is configured of it. Needs level 8 of the registry, unless it is nothing.
+/// The `[notify]` section. Needs feature level 8 unless it is empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Notify {
     /// `[notify.mail]`
@@ -62,76 +59,68 @@ pub struct Notify {
     pub programs: Option<ProgramNotice>,
 }
 
-/// How a mail server is spoken to.
+/// The encryption of SMTP connections.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum MailTls {
-    /// It begins as plain text and goes on encrypted (`STARTTLS`).
+    /// Upgrade a plain connection with `STARTTLS`.
     #[default]
     Starttls,
-    /// Encrypted from the beginning.
+    /// Implicit TLS.
     Always,
-    /// Everybody on the way can read it.
+    /// Plain text.
     Never,
 }
 
-/// Mails about alerts.
+/// Notification by mail.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MailNotice {
     /// The mail server.
     pub server: String,
-    /// Its port; the usual one of how it is spoken to otherwise.
+    /// By default the standard port for the TLS mode.
     pub port: Option<u16>,
-    /// How it is spoken to.
     pub tls: MailTls,
-    /// Certificates of authorities, instead of the system's own.
+    /// CA certificates to use in place of the system's.
     pub ca: Option<PathBuf>,
-    /// The sender.
     pub from: String,
-    /// Who gets them.
     pub to: Vec<String>,
-    /// Logs in as.
+    /// The SMTP login.
     pub user: Option<String>,
     /// The file with the password, on every server.
     pub password_file: Option<PathBuf>,
-    /// Which alerts.
     pub wanted: Wanted,
 }
 
-/// Requests about alerts.
+/// Notification by HTTP request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WebhookNotice {
-    /// Where they go.
     pub url: Option<String>,
-    /// The file with the address, on every server, where it is secret.
+    /// A file on every server that holds the URL, if that is secret.
     pub url_file: Option<PathBuf>,
-    /// Certificates of authorities, instead of the system's own.
+    /// CA certificates to use in place of the system's.
     pub ca: Option<PathBuf>,
-    /// Which alerts.
     pub wanted: Wanted,
 }
 
-/// Programs that are given alerts.
+/// Notification by running programs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProgramNotice {
-    /// Each with its whole path, on every server.
+    /// Absolute paths, present on every server.
     pub run: Vec<PathBuf>,
-    /// Each program runs once for each of these; once, where there is none.
+    /// Each program runs once per recipient, or once if there are none.
     pub recipients: Vec<String>,
-    /// Runs as this user; as Tasuki's own otherwise.
+    /// By default Tasuki's own user.
     pub user: Option<String>,
-    /// Which alerts.
     pub wanted: Wanted,
 }
 
 impl Notify {
-    /// Nobody is told anything.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.mail.is_none() && self.webhook.is_none() && self.programs.is_none()
     }
 
-    /// What an outlet is to tell; `None` where it is not configured.
+    /// A channel's alert filter; `None` if the channel is not configured.
     #[must_use]
     pub fn wanted(&self, outlet: Outlet) -> Option<&Wanted> {
         match outlet {

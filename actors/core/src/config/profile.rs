@@ -1,6 +1,6 @@
-//! The profile: what a server must know of its cluster before its registry has told it anything,
-//! that is networks and their use, heartbeat paths, servers with their addresses, ports, times, and
-//! where votes are. It follows the registry, and its number grows with each change.
+//! The profile: the bootstrap configuration that a server needs before it can reach the registry. It holds
+//! the networks, heartbeat paths, servers and their addresses, ports, timeouts and votes. It is derived from
+//! the registry, and its sequence number grows with each change.
 
 use std::collections::BTreeMap;
 
@@ -15,14 +15,14 @@ use crate::{
 /// The profile of one cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Profile {
-    /// Of which registry (R24).
+    /// The cluster ID (R24).
     pub lineage: Lineage,
-    /// The revision at which anything of it changed last. The largest number wins.
+    /// The revision of its last change. The highest wins.
     pub sequence: Revision,
-    /// The settings, without fencing devices: those may hold secrets, and nobody fences before the
-    /// registry says so.
+    /// The settings without fencing devices, which may hold secrets and are not used before the registry is
+    /// available.
     pub settings: ClusterSettings,
-    /// The servers, without what fences them.
+    /// The servers, without their fencing levels.
     pub servers: BTreeMap<ServerName, ServerConfig>,
 }
 
@@ -35,7 +35,7 @@ impl Profile {
         Some(Self::new(state.lineage.clone()?, Self::sequence_of(state), settings, servers.collect()))
     }
 
-    /// The profile of a configuration that no registry has yet: the oldest of all.
+    /// The profile of a configuration that is not in a registry yet. Any later profile supersedes it.
     #[must_use]
     pub fn first(lineage: Lineage, config: &ClusterConfig) -> Self {
         Self::new(lineage, Revision(0), config.settings.clone(), config.servers.clone())
@@ -52,7 +52,7 @@ impl Profile {
         Self { lineage, sequence, settings, servers }
     }
 
-    /// The number of a registry's profile: the same on every server that has applied as much.
+    /// The sequence number of a registry's profile. It is the same on all servers at the same revision.
     #[must_use]
     pub fn sequence_of(state: &State) -> Revision {
         let servers = state.servers.values().map(|server| server.config.modified);
@@ -60,7 +60,7 @@ impl Profile {
         servers.chain(settings).max().unwrap_or_default()
     }
 
-    /// Brings a configuration up to this profile, and leaves the rest of it alone.
+    /// Overwrites the parts of a configuration that the profile covers.
     pub fn apply_to(&self, config: &mut ClusterConfig) {
         let fences = std::mem::take(&mut config.settings.fences);
         config.settings = ClusterSettings { fences, ..self.settings.clone() };
@@ -75,14 +75,14 @@ impl Profile {
             .collect();
     }
 
-    /// Whether a network is set apart for the traffic between servers.
+    /// Whether any network is used as an interconnect.
     #[must_use]
     pub fn has_interconnect(&self) -> bool {
         has_interconnect(&self.settings)
     }
 }
 
-/// Whether a network is set apart for the traffic between servers.
+/// Whether any network is used as an interconnect.
 #[must_use]
 pub fn has_interconnect(settings: &ClusterSettings) -> bool {
     settings.networks.values().any(|network| network.uses.contains(&NetworkUse::Interconnect))

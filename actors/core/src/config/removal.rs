@@ -1,12 +1,11 @@
-//! A configuration without one of its servers: taken out of every list, unless something would be
-//! left that means something else without it.
+//! Removes a server from a configuration, unless that would break something or change its meaning.
 
 use std::fmt;
 
 use super::{ClusterConfig, PlacementPolicy, TieBreak};
 use crate::ids::{GroupName, MonitorName, PoolName, ResourceName, ServerName};
 
-/// What a server cannot be taken out of.
+/// A reason why a server cannot be removed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Needs {
     /// There is no other server.
@@ -15,11 +14,11 @@ pub enum Needs {
     Group(GroupName),
     /// A resource that may run nowhere else.
     Resource(ResourceName),
-    /// The server's own address.
+    /// A `vip` whose home it is.
     Address(ResourceName),
     /// A pool of which it is the only allowed server: without it, any server would be allowed.
     Pool(PoolName),
-    /// A monitor that only this server looks with: without it, every server would.
+    /// A monitor that runs only on this server: an empty list would mean all servers.
     Monitor(MonitorName),
     /// It is the tie-break of two servers.
     TieBreak,
@@ -31,17 +30,17 @@ impl fmt::Display for Needs {
             Self::Cluster => write!(f, "the cluster has no other server"),
             Self::Group(name) => write!(f, "group {name} may run nowhere else"),
             Self::Resource(name) => write!(f, "resource {name} may run nowhere else"),
-            Self::Address(name) => write!(f, "{name} is its own address, which is to be deleted first"),
+            Self::Address(name) => write!(f, "{name} is its own address; delete that first"),
             Self::Pool(name) => write!(f, "server pool {name} allows no other server"),
-            Self::Monitor(name) => write!(f, "monitor {name} looks from no other server"),
+            Self::Monitor(name) => write!(f, "monitor {name} runs on no other server"),
             Self::TieBreak => write!(f, "it breaks the tie of two servers (`witness`)"),
         }
     }
 }
 
 impl ClusterConfig {
-    /// The configuration without this server. Numbers of others stay: blocks of voting files and
-    /// instances of resources go by them.
+    /// The configuration without this server. The others keep their numbers, which identify their blocks in
+    /// voting files and their resource instances.
     ///
     /// # Errors
     /// Everything that needs the server.
@@ -58,7 +57,7 @@ impl ClusterConfig {
         for fence in config.settings.fences.values_mut() {
             fence.ports.remove(gone);
         }
-        // A list that is left empty would mean: any.
+        // An empty list would mean any server.
         let last = |list: &mut Vec<ServerName>| {
             let named = list.contains(gone);
             list.retain(|server| server != gone);
@@ -94,7 +93,7 @@ impl ClusterConfig {
         if needs.is_empty() { Ok(config) } else { Err(needs) }
     }
 
-    /// A number for a new server: above those of all others. Witnesses come behind the servers.
+    /// The number for a new server: one above the highest, ignoring witnesses.
     #[must_use]
     pub fn next_number(&self) -> u32 {
         let servers = self.servers.values().filter(|server| server.role.runs_groups());

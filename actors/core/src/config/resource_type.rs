@@ -1,4 +1,4 @@
-//! Resource types that users add: a name, a base type, and attributes with defaults.
+//! User-defined resource types: a name, a base type, and attributes with defaults.
 
 use std::{collections::BTreeMap, fmt};
 
@@ -6,43 +6,35 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::TypeName;
 
-/// One type that a user added.
+/// A user-defined type.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TypeConfig {
-    /// For people.
     pub comment: String,
     /// The type that it inherits from.
     pub base: TypeName,
-    /// The attributes that it adds, or gives another default, by name in small letters.
+    /// The attributes that it adds or overrides, by lower-case name.
     pub attributes: BTreeMap<String, AttributeConfig>,
 }
 
 /// One attribute of a type.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AttributeConfig {
-    /// What its values are.
     pub kind: ValueKind,
-    /// Its value where a resource gives none.
     pub default: Option<Value>,
-    /// A resource must give it.
     pub required: bool,
-    /// The least and the greatest number, for integers; milliseconds, for durations.
+    /// The inclusive bounds, for integers and durations (in milliseconds).
     pub range: Option<(i64, i64)>,
-    /// For people.
     pub comment: String,
 }
 
-/// What the values of an attribute are.
+/// The data type of an attribute.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ValueKind {
-    /// Text.
     String,
-    /// A whole number.
     Integer,
-    /// Yes or no.
     Boolean,
-    /// A span of time, kept in milliseconds.
+    /// Stored in milliseconds.
     Duration,
 }
 
@@ -50,18 +42,15 @@ pub enum ValueKind {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Value {
-    /// Text.
     String(String),
-    /// A whole number.
     Integer(i64),
-    /// Yes or no.
     Boolean(bool),
-    /// A span of time in milliseconds.
+    /// In milliseconds.
     Duration(u64),
 }
 
 impl fmt::Display for Value {
-    /// As a script finds it in its environment: durations in seconds.
+    /// The form in a script's environment, with durations in seconds.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::String(text) => f.write_str(text),

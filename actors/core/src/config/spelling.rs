@@ -1,9 +1,9 @@
-//! The nearest right word for a wrong one.
+//! Spelling suggestions and lists of names for error messages.
 
 use std::collections::BTreeMap;
 
-/// The candidate that was probably meant: at most a third of its letters wrong (at least one), or a
-/// part of it. Capital letters do not matter.
+/// The closest candidate, ignoring case: within an edit distance of a third of the word (at least 1), or a
+/// substring match.
 #[must_use]
 pub fn nearest<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let word = word.to_lowercase();
@@ -16,18 +16,18 @@ pub fn nearest<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str>) ->
         let lower = candidate.to_lowercase();
         let far = distance(&word, &lower);
         let part = word.len() >= 3 && lower.len() >= 3 && (lower.contains(&word) || word.contains(&lower));
-        // A word that looks alike is meant rather than one that merely has it as a part.
+        // Prefer a near match to a substring match.
         (far <= limit || part).then_some((far > limit, far, candidate))
     };
     candidates.into_iter().filter_map(score).min().map(|(.., candidate)| candidate)
 }
 
-/// How often each letter is in a word: what is plainly another word is not compared letter by letter, so that
-/// thousands of wrong names among thousands of right ones take no time.
+/// A word's letter counts: a cheap filter before the edit distance, for configurations with thousands of
+/// names.
 struct Letters {
     counts: [u8; 128],
     length: usize,
-    /// Of other alphabets nothing is said.
+    /// The filter applies only to ASCII words.
     ascii: bool,
 }
 
@@ -40,7 +40,7 @@ impl Letters {
         Self { counts, length: word.len(), ascii: word.is_ascii() && word.len() < 256 }
     }
 
-    /// Whether a word may be within `limit` slips of this one, or a part of it, or the other way round.
+    /// Whether `other` may be within `limit` edits of this word, or one may contain the other.
     fn may_fit(&self, other: &str, limit: usize) -> bool {
         if !self.ascii || !other.is_ascii() {
             return true;
@@ -57,7 +57,7 @@ impl Letters {
     }
 }
 
-/// How many letters must be put in, taken out, changed, or swapped with their neighbour.
+/// The edit distance, counting insertions, deletions, substitutions and adjacent transpositions.
 fn distance(a: &str, b: &str) -> usize {
     let (a, b): (Vec<char>, Vec<char>) = (a.chars().collect(), b.chars().collect());
     let mut before: Vec<usize> = Vec::new();
@@ -76,7 +76,7 @@ fn distance(a: &str, b: &str) -> usize {
     above[b.len()]
 }
 
-/// More words are counted rather than named.
+/// The most words that [`one_of`] lists; the rest are counted.
 const MOST_NAMED: usize = 40;
 
 /// "`a`, `b` or `c`"
@@ -95,7 +95,7 @@ pub fn one_of<'a>(words: impl IntoIterator<Item = &'a str>) -> String {
     }
 }
 
-/// Two names that differ only by capital letters: the second one to come, and the first.
+/// The pairs of names that differ only in case: the later one, then the earlier.
 #[must_use]
 pub fn differ_by_case<'a>(names: impl IntoIterator<Item = &'a str>) -> Vec<(&'a str, &'a str)> {
     let mut seen: BTreeMap<String, &'a str> = BTreeMap::new();

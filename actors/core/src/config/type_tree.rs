@@ -1,8 +1,8 @@
-//! The tree of resource types: the built-in ones and those that users added.
+//! The inheritance tree of resource types, built-in and user-defined.
 //!
-//! A type inherits every attribute of its base. It may add attributes, and give an inherited one
-//! another default or a narrower range, but not another kind: whoever reads the attribute of a
-//! base type can rely on what it finds.
+//! A type inherits every attribute of its base. It may add attributes, and give an inherited one another
+//! default or a narrower range. It may not change an attribute's kind, so code that reads a base type's
+//! attribute can rely on that.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -34,30 +34,26 @@ struct Node {
     base: Option<TypeName>,
     comment: String,
     built_in: bool,
-    /// What a user's type adds or changes.
+    /// The attributes that a user-defined type adds or overrides.
     own: BTreeMap<String, AttributeConfig>,
 }
 
-/// An attribute as one type has it.
+/// An attribute of one type, with inheritance resolved.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Attribute {
     /// Its name in the configuration file.
     pub name: String,
-    /// Its name in the reference and in scripts.
+    /// Its name in Oracle Clusterware and in scripts.
     pub reference: String,
-    /// What its values are.
     pub kind: AttributeKind,
-    /// Its value where a resource gives none.
     pub default: Option<Value>,
-    /// The least and the greatest number; milliseconds, for durations.
+    /// The inclusive bounds; in milliseconds for durations.
     pub range: Option<(i64, i64)>,
-    /// A resource must give it.
     pub required: bool,
-    /// What it means.
+    /// The description for users.
     pub doc: String,
-    /// The type that brought it.
     pub defined_by: TypeName,
-    /// The type that gave it its present default or range.
+    /// The last type that overrode it.
     pub changed_by: Option<TypeName>,
 }
 
@@ -66,12 +62,11 @@ pub struct Attribute {
 pub enum Scope {
     /// One on every server.
     Local,
-    /// So many, on servers that are chosen.
+    /// A number of instances, on servers that placement chooses.
     Cluster,
 }
 
 impl Value {
-    /// What it is.
     #[must_use]
     pub fn kind(&self) -> ValueKind {
         match self {
@@ -115,17 +110,17 @@ impl TypeTree {
         Self { types: TYPES.into_iter().map(node).collect() }
     }
 
-    /// The built-in types with those that users added.
+    /// The built-in types together with the user-defined ones.
     ///
     /// # Errors
-    /// Everything that is wrong with these.
+    /// Every problem with the user-defined types.
     pub fn new(user: &BTreeMap<TypeName, TypeConfig>) -> Result<Self, Vec<TypeError>> {
         let mut tree = Self::built_in();
         let mut errors = Vec::new();
         let mut wrong = |type_name: &TypeName, fault| {
             errors.push(TypeError { type_name: type_name.clone(), attribute: None, fault });
         };
-        // One that came with a later version gives way to a type of the user's that was there before.
+        // A user-defined type shadows a built-in one that was added in a later version.
         let gives_way = |name: &TypeName| types::find(name.as_str()).is_some_and(ResourceType::gives_way);
         for (name, config) in user {
             if tree.types.contains_key(name) && !gives_way(name) {
@@ -154,14 +149,14 @@ impl TypeTree {
                 wrong(name, TypeFault::Circle { path });
             }
         }
-        // What is inherited is known only where the way to the root is.
+        // Inheritance can be resolved only if every type leads to the root.
         for (name, config) in user.iter().filter(|_| errors.is_empty()).collect::<Vec<_>>() {
             tree.check_attributes(name, config, &mut errors);
         }
         if errors.is_empty() { Ok(tree) } else { Err(errors) }
     }
 
-    /// The way from a type back to itself, told once: at the first of its names.
+    /// The inheritance cycle through a type. Reported once, for its first name in sort order.
     fn circle(&self, name: &TypeName) -> Option<Vec<TypeName>> {
         let mut path = vec![name.clone()];
         loop {
@@ -171,7 +166,7 @@ impl TypeTree {
                 return (path.iter().min() == Some(name)).then_some(path);
             }
             if path.contains(&base) {
-                return None; // a circle further up
+                return None; // a cycle further up
             }
             path.push(base);
         }
@@ -207,7 +202,7 @@ impl TypeTree {
         if name == "name" || name == "type" {
             return Some(TypeFault::Fixed(name.to_owned()));
         }
-        // What only disks have is too common to be theirs alone: `port`, `size`, `data`.
+        // Some built-in names, such as `port`, `size` and `data`, are too common to reserve.
         let mut taken = types::attributes().filter(|(of, one)| one.name == name && of.facts.keeps_its_words);
         if let Some((of, _)) = taken.next().filter(|_| types::attribute_of(line, name).is_none()) {
             return Some(TypeFault::Elsewhere { name: name.to_owned(), on: of.home().into() });
@@ -244,25 +239,23 @@ impl TypeTree {
         self.types.iter().map(|(name, node)| (name.clone(), node.base.clone())).collect()
     }
 
-    /// Whether there is such a type.
     #[must_use]
     pub fn contains(&self, name: &TypeName) -> bool {
         self.types.contains_key(name) || OcfAgent::of(name.as_str()).is_some()
     }
 
-    /// Whether it is there from the start.
     #[must_use]
     pub fn is_built_in(&self, name: &TypeName) -> bool {
         self.types.get(name).is_some_and(|node| node.built_in)
     }
 
-    /// What people wrote about it.
+    /// A type's description.
     #[must_use]
     pub fn comment(&self, name: &TypeName) -> Option<&str> {
         self.types.get(name).map(|node| node.comment.as_str())
     }
 
-    /// The type that was probably meant.
+    /// The closest type name.
     #[must_use]
     pub fn nearest(&self, name: &str) -> Option<TypeName> {
         nearest(name, self.types.keys().map(TypeName::as_str)).map(TypeName::from)
@@ -281,7 +274,7 @@ impl TypeTree {
         self.ancestry(name).contains(&base.as_str())
     }
 
-    /// Where resources of a type run; `None` for the root, of which there are none.
+    /// The scope of a type's resources; `None` for the root type, which has no resources.
     #[must_use]
     pub fn scope(&self, name: &TypeName) -> Option<Scope> {
         let ancestry = self.ancestry(name);
@@ -292,8 +285,8 @@ impl TypeTree {
         }
     }
 
-    /// The type itself first, the root last; empty when there is no such type. That of an agent begins with
-    /// the type of all agents.
+    /// The type itself first, the root last; empty for an unknown type. For an OCF agent it begins with
+    /// `ocf`.
     fn ancestry(&self, name: &TypeName) -> Vec<&str> {
         let mut path: Vec<&str> = Vec::new();
         let agents =
@@ -315,7 +308,7 @@ impl TypeTree {
         ancestry.iter().filter(built_in).filter_map(|name| types::find(name)).collect()
     }
 
-    /// The built-in type that a type is, or inherits from first.
+    /// The type itself if it is built in, or else its nearest built-in ancestor.
     #[must_use]
     pub fn root_of(&self, name: &TypeName) -> Option<&'static ResourceType> {
         self.built_in_line(&self.ancestry(name)).first().copied()
@@ -336,13 +329,13 @@ impl TypeTree {
         self.inherited(&self.ancestry(type_name), name)
     }
 
-    /// What users' types on the way to the root add or change.
+    /// The names of the attributes that user-defined types in an ancestry add or override.
     fn own_names<'a>(&'a self, ancestry: &'a [&str]) -> impl Iterator<Item = &'a str> {
         let nodes = ancestry.iter().filter_map(|name| self.types.get(&TypeName::from(*name)));
         nodes.flat_map(|node| node.own.keys().map(String::as_str))
     }
 
-    /// From the root down: who brings the attribute, and who changes it.
+    /// Resolves an attribute, applying the overrides from the root down.
     fn inherited(&self, ancestry: &[&str], name: &str) -> Option<Attribute> {
         let line = self.built_in_line(ancestry);
         let mut found = types::attribute_of(&line, name).map(|(of, attribute)| Attribute::of(of, attribute));
@@ -358,8 +351,7 @@ impl TypeTree {
         found
     }
 
-    /// The defaults that users' types give to built-in attributes: what holds where a resource of
-    /// this type says nothing.
+    /// The defaults that user-defined types give to built-in attributes.
     #[must_use]
     pub fn presets(&self, type_name: &TypeName) -> BTreeMap<String, Value> {
         let ancestry = self.ancestry(type_name);
@@ -369,10 +361,10 @@ impl TypeTree {
         attributes.filter_map(|attribute| Some((attribute.name, attribute.default?))).collect()
     }
 
-    /// Checks one value that is given for an attribute of a type, built in or not.
+    /// Validates a value for any attribute of a type.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// When the attribute is unknown or the value is invalid.
     pub fn check_value(&self, type_name: &TypeName, name: &str, value: &Value) -> Result<(), AttributeError> {
         let wrong = |fault| AttributeError { name: name.to_owned(), fault };
         let Some(attribute) = self.attribute(type_name, name) else {
@@ -384,11 +376,11 @@ impl TypeTree {
         }
     }
 
-    /// Checks what a resource gives for the attributes that users' types added, and fills their
-    /// defaults in. Built-in attributes are not part of the answer.
+    /// Validates a resource's values. Returns those of the user-defined attributes, with their defaults
+    /// filled in.
     ///
     /// # Errors
-    /// Everything that is wrong.
+    /// Every problem found.
     pub fn check(
         &self,
         type_name: &TypeName,
@@ -476,7 +468,7 @@ impl Attribute {
     }
 }
 
-/// Both ranges hold.
+/// The intersection of two ranges.
 fn narrower(inherited: Option<(i64, i64)>, own: Option<(i64, i64)>) -> Option<(i64, i64)> {
     match (inherited, own) {
         (Some((a, b)), Some((c, d))) => Some((a.max(c), b.min(d))),

@@ -1,5 +1,4 @@
-//! A resource of a type that is a table ([`crate::types`]), or what a monitor looks at: kept as the name of its
-//! type and its values.
+//! The generic form of a table-driven resource ([`crate::types`]) or of a probe: a type name and its values.
 
 use std::{collections::BTreeMap, path::Path, time::Duration};
 
@@ -8,20 +7,20 @@ use serde::{Deserialize, Serialize};
 use super::Value;
 use crate::ids::{ServerName, TypeName};
 
-/// What a table asks for, with its defaults filled in.
+/// The values of a table-driven type, with defaults filled in.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TypedConfig {
-    /// The built-in type, or the kind of look.
+    /// The built-in type, or the kind of probe.
     pub name: TypeName,
     /// Its values, by the names of their attributes.
     pub values: BTreeMap<String, Value>,
-    /// Other values on single servers.
+    /// Overrides for individual servers.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub per_server: BTreeMap<ServerName, BTreeMap<String, Value>>,
 }
 
 impl TypedConfig {
-    /// As it is on a server: with the values that hold there, and no others.
+    /// A copy with one server's overrides applied, and the others dropped.
     #[must_use]
     pub fn on(&self, server: &ServerName) -> Self {
         let mut values = self.values.clone();
@@ -29,7 +28,7 @@ impl TypedConfig {
         Self { name: self.name.clone(), values, per_server: BTreeMap::new() }
     }
 
-    /// A text; nothing where none is given.
+    /// Empty if unset.
     #[must_use]
     pub fn text(&self, attribute: &str) -> &str {
         match self.values.get(attribute) {
@@ -38,24 +37,24 @@ impl TypedConfig {
         }
     }
 
-    /// A place in the file system.
+    /// `None` if unset or empty.
     #[must_use]
     pub fn path(&self, attribute: &str) -> Option<&Path> {
         Some(self.text(attribute)).filter(|text| !text.is_empty()).map(Path::new)
     }
 
-    /// Names, or options.
+    /// A space-separated list.
     pub fn names(&self, attribute: &str) -> impl Iterator<Item = &str> {
         self.text(attribute).split(' ').filter(|name| !name.is_empty())
     }
 
-    /// Yes or no.
+    /// `false` if unset.
     #[must_use]
     pub fn flag(&self, attribute: &str) -> bool {
         self.values.get(attribute) == Some(&Value::Boolean(true))
     }
 
-    /// A whole number, or so many bytes.
+    /// An integer, or a size in bytes.
     #[must_use]
     pub fn number(&self, attribute: &str) -> Option<i64> {
         match self.values.get(attribute) {
@@ -64,7 +63,7 @@ impl TypedConfig {
         }
     }
 
-    /// A span of time; none at all where none is given.
+    /// Zero if unset.
     #[must_use]
     pub fn time(&self, attribute: &str) -> Duration {
         match self.values.get(attribute) {

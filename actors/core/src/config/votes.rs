@@ -1,4 +1,5 @@
-//! Who may break a tie between two servers, and where votes are kept besides the servers.
+//! The configuration of the two-node tie-break, voting files and witnesses, and of the response to quorum
+//! loss.
 
 use std::{collections::BTreeMap, net::IpAddr, path::PathBuf, time::Duration};
 
@@ -10,19 +11,18 @@ use crate::{ids::ServerName, time::millis};
 /// Votes besides those of the servers (`[votes]`).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Votes {
-    /// What lets the survivor of two go on alone.
     #[serde(default)]
     pub tie_break: TieBreak,
     /// Voting files on storage that the servers share: none, or an odd number.
     #[serde(default)]
     pub files: Vec<PathBuf>,
-    /// A voting file that neither reads nor writes for this long counts as lost. Apart from the
-    /// patience with silent servers (`misscount`): shared storage may fail over slowly.
+    /// A voting file with no successful I/O for this long counts as lost. It is separate from the timeout for
+    /// silent servers (`misscount`), because shared storage may fail over slowly.
     #[serde(with = "millis", default = "default_disk_timeout")]
     pub disk_timeout: Duration,
 }
 
-/// As in the reference system: `disktimeout` 200.
+/// The default of Oracle Clusterware's `disktimeout`.
 fn default_disk_timeout() -> Duration {
     Duration::from_secs(200)
 }
@@ -33,14 +33,14 @@ impl Default for Votes {
     }
 }
 
-/// What lets the survivor of two servers go on alone (R14 to R19). Read only while exactly two vote.
+/// Decides which of two servers may continue alone (R14 to R19). Used only with exactly two voters.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum TieBreak {
-    /// Nothing: two servers that lose each other stop rather than guess.
+    /// Two servers that lose contact both stop.
     #[default]
     None,
-    /// A record at a witness that is no Raft voter.
+    /// A record on a witness that is not a Raft voter.
     Witness {
         /// Its name among the servers.
         witness: ServerName,
@@ -49,14 +49,14 @@ pub enum TieBreak {
     VotingFiles,
     /// The other server's confirmed power-off.
     Fence,
-    /// Whoever still reaches these addresses goes on. Both may: two masters are possible.
+    /// A server continues if it reaches these addresses. Both may, so split brain is possible.
     UnsafePing {
         /// All of them must answer.
         addresses: Vec<IpAddr>,
     },
 }
 
-/// What a member does (`[[server]]` or `[[witness]]`).
+/// A member's role (`[[server]]` or `[[witness]]`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum Role {
@@ -82,7 +82,7 @@ impl Role {
         self == Self::Server
     }
 
-    /// The TCP port at which it answers, where it has one of its own.
+    /// A witness's own TCP port.
     #[must_use]
     pub fn port(self) -> Option<u16> {
         match self {
@@ -99,7 +99,7 @@ impl Role {
 }
 
 impl ClusterConfig {
-    /// The ports of the members that have one of their own.
+    /// The ports of the witnesses.
     #[must_use]
     pub fn own_ports(&self) -> BTreeMap<ServerName, u16> {
         let servers = self.servers.iter();
@@ -115,22 +115,21 @@ impl ClusterConfig {
     }
 }
 
-/// What becomes of a running group when its server loses its lease (`on_quorum_loss`).
+/// The action on a running group when its server loses its lease (`on_quorum_loss`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum QuorumLoss {
-    /// It is stopped.
     #[default]
     Stop,
-    /// Its processes are frozen and its addresses dropped. They go on when the lease comes back
-    /// under the same ownership, and are killed when somebody else owns the group by then.
+    /// Its processes are frozen and its addresses dropped. They resume if the lease returns under the same
+    /// ownership, and are killed if another server owns the group by then.
     Freeze,
-    /// Only what is marked `read_only` runs on; addresses are dropped.
+    /// Only resources marked `read_only` keep running; addresses are dropped.
     ReadOnly,
 }
 
 impl QuorumLoss {
-    /// What becomes of one resource of such a group; `read_only`: it is marked so.
+    /// The action on one resource of the group.
     #[must_use]
     pub fn of(self, read_only: bool) -> AtLeaseEnd {
         match self {
@@ -141,7 +140,7 @@ impl QuorumLoss {
     }
 }
 
-/// What the guard does with one resource when the lease ends. Addresses are dropped in any case.
+/// The guard's action on one resource at lease expiry. Addresses are always dropped.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum AtLeaseEnd {
@@ -150,6 +149,6 @@ pub enum AtLeaseEnd {
     Stop,
     /// It is frozen: nothing of it runs until a lease is held again.
     Freeze,
-    /// It runs on.
+    /// It keeps running.
     RunOn,
 }

@@ -1,15 +1,13 @@
-//! The web manager's own group, which `[web]` of the configuration makes: a group like others, with a floating address
-//! at which the web manager answers.
+//! The group that `[web]` generates: an ordinary group with a floating IP address for the web manager.
 
 use std::net::IpAddr;
 
 use super::{GroupConfig, ResourceKind};
 
-/// Its name.
 pub const WEB_GROUP: &str = "WebManager";
 /// The name of its address.
 pub const WEB_ADDRESS: &str = "WebManagerFIP1";
-/// Its comment, by which it is told from a group that somebody has called so for something else.
+/// The comment that distinguishes the generated group from a user's group of the same name.
 pub const WEB_COMMENT: &str = "made by [web]: the web manager answers here";
 
 /// The address of the web manager, where this is its group.

@@ -205,7 +205,8 @@ mod tests {
         let fault = |template: &str| fill(template, &told(&[])).unwrap_err().to_string();
         assert_eq!(
             fault("fine\nlisten {{adress}}\n"),
-            "line 2 has `{{adress}}`, which is not a known placeholder; use one of `address`, `end_point`, `name`, `port`, \
+            "line 2 has `{{adress}}`, which is not a known placeholder; use one of `address`, `end_point`, \
+             `name`, `port`, \
              `server`, `socket`"
         );
         assert_eq!(fault("{{port\n}}"), "line 1 has `{{` without a closing `}}`");

@@ -50,9 +50,7 @@ impl Operation {
 /// An operation on the instance of one server.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RoleChange {
-    /// What.
     pub operation: Operation,
-    /// Where.
     pub server: ServerName,
     /// The ownership epoch, which distinguishes repeated operations.
     pub epoch: Epoch,

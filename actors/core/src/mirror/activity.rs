@@ -1,33 +1,32 @@
-//! The activity log's table: which regions of a volume are being written, so that after a crash only
-//! these may differ between the copies (R29).
+//! The in-memory table of the activity log: the regions of a volume that are being written. After a crash,
+//! only these may differ between the replicas (R29).
 //!
 //! ```text
 //!            enter                 logged                  settled: flushed everywhere, or recorded
 //!  (out) ────────────► Wanted ────────────► In, used ──► In, idle ───────────────────────► (out)
 //! ```
 //!
-//! A region is written only while it is `In`: the log that names it is on the disk. It leaves the table
-//! only when what was written in it is on every disk, or its dirty bits are; who leaves is named for
-//! the last time by the log before the one that is written next, which does no harm.
+//! A region is written only while it is `In`, that is, while a log on disk lists it. It is evicted only when
+//! its writes are on every disk, or its dirty bits are durable. The log on disk lists an evicted region until
+//! it is next written, which is harmless.
 
 use std::collections::BTreeMap;
 
-/// The number of a write: they count up from one.
+/// Writes are numbered from one.
 pub type WriteNumber = u64;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Region {
-    /// A log that names it is on the disk.
+    /// A log that lists it is on disk.
     logged: bool,
-    /// Writes that are in it now.
+    /// Writes in flight.
     users: u32,
     /// The last write in it.
     last: WriteNumber,
-    /// When it was used last, in uses.
+    /// The value of `uses` at its last use, for LRU eviction.
     used: u64,
 }
 
-/// The table.
 #[derive(Clone, Debug)]
 pub struct Activity {
     limit: usize,
@@ -35,40 +34,37 @@ pub struct Activity {
     uses: u64,
 }
 
-/// May a write begin?
+/// Whether a write may begin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Entry {
     /// Yes: all its regions are in the log. They are in use now.
     In,
-    /// The log has to be written first; its regions have their places.
+    /// Its regions have slots, but the log has to be written first.
     Log,
-    /// There is no place: regions have to settle first.
+    /// No slot is free until some regions settle.
     Full,
 }
 
 impl Activity {
-    /// A table of at most so many regions.
+    /// A table of at most `limit` regions.
     #[must_use]
     pub fn new(limit: usize) -> Self {
         Self { limit: limit.max(2), regions: BTreeMap::new(), uses: 0 }
     }
 
-    /// How many regions are in the table.
     #[must_use]
     pub fn len(&self) -> usize {
         self.regions.len()
     }
 
-    /// None is.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.regions.is_empty()
     }
 
-    /// A write wants to begin in the regions from `first` up to, not including, `end`. With
-    /// [`Entry::In`] they are in use until [`Self::leave`]. Otherwise it asks again later.
-    /// `settled` says whether a region that nobody uses may leave for it: everything in it up to that
-    /// write is flushed everywhere, or recorded durably.
+    /// Admits a write to the regions `first..end`. With [`Entry::In`] they are in use until [`Self::leave`];
+    /// otherwise the caller retries later. `settled` says whether an idle region may be evicted: its writes
+    /// up to the given one are flushed everywhere, or durably recorded as dirty.
     pub fn enter(
         &mut self,
         first: u32,
@@ -118,21 +114,21 @@ impl Activity {
         entry
     }
 
-    /// A write that is in these regions has its number.
+    /// Records the number of an admitted write.
     pub fn write(&mut self, first: u32, end: u32, number: WriteNumber) {
         for (_, it) in self.regions.range_mut(first..end) {
             it.last = it.last.max(number);
         }
     }
 
-    /// It has ended.
+    /// Ends a write.
     pub fn leave(&mut self, first: u32, end: u32) {
         for (_, it) in self.regions.range_mut(first..end) {
             it.users = it.users.saturating_sub(1);
         }
     }
 
-    /// What the log has to name now: write it, then say [`Self::logged`] with the same list.
+    /// The regions to log. Write them, then call [`Self::logged`] with the same list.
     #[must_use]
     pub fn table(&self) -> Vec<u32> {
         self.regions.keys().copied().collect()
@@ -147,13 +143,13 @@ impl Activity {
         }
     }
 
-    /// Lets every settled region go that nobody uses; whether the table is empty then.
+    /// Evicts every idle region that has settled. Returns whether the table is empty.
     pub fn settle(&mut self, mut settled: impl FnMut(u32, WriteNumber) -> bool) -> bool {
         self.regions.retain(|region, it| it.users > 0 || !it.logged || !settled(*region, it.last));
         self.regions.is_empty()
     }
 
-    /// Regions that nobody uses but that have not settled: what to flush or record when it is full.
+    /// The idle regions: those to flush or record when the table is full.
     #[must_use]
     pub fn idle(&self) -> Vec<u32> {
         self.regions.iter().filter(|(_, it)| it.users == 0).map(|(at, _)| *at).collect()

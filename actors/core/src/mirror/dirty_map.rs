@@ -1,4 +1,4 @@
-//! Which extents of a volume one copy lacks: a bit for each, and what of it is not on the disk yet.
+//! The dirty bitmap: one bit for each extent that a replica lacks, and which pages of it are not on disk yet.
 
 use std::collections::BTreeSet;
 
@@ -6,25 +6,24 @@ use super::geometry::MAP_PAGE_BITS;
 
 const WORD: u64 = 64;
 
-/// The dirty map of one peer. Bits are set before a write is answered without the peer, and cleared
-/// when what was copied to it is on its disk (R30).
+/// The dirty bitmap for one peer. Bits are set before a write completes without the peer, and cleared when
+/// the resynced data is on the peer's disk (R30).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DirtyMap {
     extents: u64,
     words: Vec<u64>,
     count: u64,
-    /// Pages in which a bit was set since they were last kept: until then the activity log must name
-    /// what they name (R29).
+    /// Pages with bits set since they were last written. The activity log must cover those extents until then
+    /// (R29).
     set: BTreeSet<u32>,
     /// Pages that are being written.
     keeping: BTreeSet<u32>,
-    /// Pages in which bits were only cleared: an older page on the disk names too much, which costs
-    /// time and nothing else.
+    /// Pages in which bits were only cleared. A stale page on disk only causes extra copying.
     cleared: BTreeSet<u32>,
 }
 
 impl DirtyMap {
-    /// A map of so many extents, of which none is dirty.
+    /// A clean map.
     #[must_use]
     pub fn new(extents: u64) -> Self {
         let words = usize::try_from(extents.div_ceil(WORD)).unwrap_or(usize::MAX);
@@ -38,7 +37,7 @@ impl DirtyMap {
         }
     }
 
-    /// A map as it was kept; bits past the end are ignored.
+    /// A map read from disk. Bits past the end are ignored.
     #[must_use]
     pub fn from_words(extents: u64, kept: &[u64]) -> Self {
         let mut map = Self::new(extents);
@@ -52,19 +51,17 @@ impl DirtyMap {
         map
     }
 
-    /// How many extents there are.
     #[must_use]
     pub fn extents(&self) -> u64 {
         self.extents
     }
 
-    /// How many are dirty.
+    /// The number of dirty extents.
     #[must_use]
     pub fn count(&self) -> u64 {
         self.count
     }
 
-    /// None is dirty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.count == 0
@@ -76,7 +73,7 @@ impl DirtyMap {
         extent < self.extents && self.words[(extent / WORD) as usize] & (1 << (extent % WORD)) != 0
     }
 
-    /// The extents from `first` up to, not including, `end` are dirty; how many of them were not.
+    /// Marks `first..end` dirty. Returns how many were clean.
     pub fn set(&mut self, first: u64, end: u64) -> u64 {
         let mut newly = 0;
         for (at, mask) in masks(first, end.min(self.extents)) {
@@ -91,7 +88,7 @@ impl DirtyMap {
         newly
     }
 
-    /// They are not any more; how many of them were.
+    /// Marks `first..end` clean. Returns how many were dirty.
     pub fn clear(&mut self, first: u64, end: u64) -> u64 {
         let mut gone = 0;
         for (at, mask) in masks(first, end.min(self.extents)) {
@@ -106,7 +103,7 @@ impl DirtyMap {
         gone
     }
 
-    /// All that `other` names is dirty here too.
+    /// Adds the dirty extents of `other`.
     pub fn merge(&mut self, other: &Self) {
         let mut from = 0;
         while let Some((first, end)) = other.next_run(from, u64::MAX) {
@@ -115,8 +112,7 @@ impl DirtyMap {
         }
     }
 
-    /// The next dirty extents from `from` on that follow each other, at most `most` of them: first,
-    /// and one past the last.
+    /// The next run of at most `most` dirty extents at or after `from`, as a half-open range.
     #[must_use]
     pub fn next_run(&self, from: u64, most: u64) -> Option<(u64, u64)> {
         let first = self.next(from, true)?;
@@ -140,14 +136,13 @@ impl DirtyMap {
         (found < self.extents).then_some(found)
     }
 
-    /// The pages with bits that are set here and perhaps not on the disk; also those whose writing
-    /// nobody saw the end of.
+    /// The pages with set bits that may not be on disk, including pages being written.
     #[must_use]
     pub fn pages_set(&self) -> Vec<u32> {
         self.set.union(&self.keeping).copied().collect()
     }
 
-    /// All pages that differ from what is on the disk.
+    /// All pages that differ from those on disk.
     #[must_use]
     pub fn pages_changed(&self) -> Vec<u32> {
         let set: BTreeSet<u32> = self.set.union(&self.keeping).copied().collect();
@@ -174,20 +169,20 @@ impl DirtyMap {
         &self.words[first..(first + words).min(self.words.len())]
     }
 
-    /// A page is about to be written as it is now; [`Self::kept`] or [`Self::not_kept`] follows. A bit
-    /// that is set meanwhile is not in it.
+    /// Begins writing a page; [`Self::kept`] or [`Self::not_kept`] follows. The write does not include bits
+    /// that are set meanwhile.
     pub fn keep(&mut self, page: u32) {
         self.cleared.remove(&page);
         self.set.remove(&page);
         self.keeping.insert(page);
     }
 
-    /// It is on the disk.
+    /// The page is on disk.
     pub fn kept(&mut self, page: u32) {
         self.keeping.remove(&page);
     }
 
-    /// It could not be written.
+    /// The page could not be written.
     pub fn not_kept(&mut self, page: u32) {
         self.keeping.remove(&page);
         self.set.insert(page);

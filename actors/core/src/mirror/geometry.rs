@@ -1,34 +1,31 @@
-//! How a volume is divided.
+//! The division of a volume into extents and regions.
 
 use serde::{Deserialize, Serialize};
 
 /// The smallest extent, and the unit of a volume's size, in bytes.
 pub const SMALLEST_EXTENT: u64 = 4096;
-/// A dirty map has at most so many extents: one mebibyte a peer.
+/// The most extents in a dirty map: 1 MiB of bits per peer.
 pub const EXTENTS_LIMIT: u64 = 8 * 1024 * 1024;
-/// What one slot of the activity log stands for, in bytes.
+/// The bytes that one slot of the activity log covers.
 pub const REGION: u64 = 4 * 1024 * 1024;
-/// A dirty map is written in pages of so many extents: what a block of the management area holds besides
-/// its head. A whole number of words of 64 bits.
+/// The extents in one page of a dirty map: a block of the management area less its header. A multiple of 64.
 pub const MAP_PAGE_BITS: u64 = (4096 - 64) * 8;
-/// So many regions are in the activity log at most: its table is one block of the management area.
+/// The most regions in the activity log, so that it fits in one block of the management area.
 pub const LOG_SLOTS: usize = 1000;
-/// A volume has at most so many copies.
+/// The most replicas of a volume.
 pub const COPIES_LIMIT: usize = 4;
 
-/// How a volume is divided: extents are what the dirty map tells apart, regions what the activity log
-/// does.
+/// A volume's size and granularity. The dirty map tracks extents, and the activity log tracks regions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Geometry {
-    /// The volume's size in bytes; whole extents of the smallest size.
+    /// The size in bytes; a multiple of [`SMALLEST_EXTENT`].
     pub size: u64,
     /// The size of an extent in bytes: a power of two.
     pub extent: u64,
 }
 
 impl Geometry {
-    /// The geometry of a volume of so many bytes, of which an unfinished smallest extent at the end
-    /// is not used.
+    /// The geometry for `size` bytes, rounded down to a multiple of [`SMALLEST_EXTENT`].
     #[must_use]
     pub fn of(size: u64) -> Self {
         let size = size / SMALLEST_EXTENT * SMALLEST_EXTENT;

@@ -1,5 +1,5 @@
-//! Whether two copies may talk, and what has to be copied. Only a primary connects; a secondary
-//! answers.
+//! The replication handshake: whether two replicas may connect, and what has to be resynced. The primary
+//! connects, and the secondary answers.
 
 use serde::{Deserialize, Serialize};
 
@@ -11,58 +11,51 @@ use super::{
 };
 use crate::ids::{Epoch, Lineage, ServerName, VolumeName};
 
-/// What one server's management area says of its copy.
+/// A replica's metadata, from its management area.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LocalCopy {
-    /// How the volume is divided.
     pub geometry: Geometry,
-    /// The newest epoch that this copy has heard of, durably: older frames are refused (R31).
+    /// The highest epoch that this replica has stored. Frames of older epochs are refused (R31).
     pub epoch: Epoch,
-    /// `Inconsistent`, `Consistent`, `Failed` or `Diskless`: what the copy knows of itself.
+    /// `Inconsistent`, `Consistent`, `Failed` or `Diskless`: the states that it knows without the registry.
     pub disk: DiskState,
-    /// The lineage of its data; empty for a copy that was never used.
+    /// Its data generations; empty for a replica that was never used.
     pub history: History,
-    /// It was the primary when it was closed last, and was not closed in order: its activity log
-    /// names extents that may differ.
+    /// It was primary and was not closed cleanly, so the extents in its activity log may differ.
     pub crashed: bool,
 }
 
-/// What a primary says first. Its form never changes; what is new comes last.
+/// The primary's first message. Its layout is fixed: new fields are only appended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hello {
-    /// The registry's lineage (R24).
+    /// The cluster ID (R24).
     pub lineage: Lineage,
-    /// Which volume.
     pub volume: VolumeName,
-    /// Who is the primary.
     pub primary: ServerName,
-    /// Under which epoch of the volume.
+    /// The volume's epoch.
     pub epoch: Epoch,
-    /// How it divides the volume.
     pub geometry: Geometry,
-    /// The lineage of its data.
+    /// Its data generations.
     pub history: History,
-    /// The frames that it speaks.
+    /// The protocol versions that it supports.
     pub wire: Wires,
 }
 
-/// What a secondary answers, after it has stored the epoch durably. Its form never changes; what is new
-/// comes last.
+/// The secondary's answer, sent after it has stored the epoch durably. Its layout is fixed: new fields are
+/// only appended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Welcome {
-    /// Who.
     pub server: ServerName,
-    /// Its copy, with the new epoch.
+    /// Its replica, with the new epoch.
     pub copy: LocalCopy,
-    /// The extents that its dirty map and its activity log name. The names themselves follow when a
-    /// resync begins (R30).
+    /// The number of extents in its dirty map and activity log. The list follows when a resync begins (R30).
     pub differing: u64,
     /// The version of all frames that follow.
     #[serde(deserialize_with = "wire::chosen")]
     pub wire: u32,
 }
 
-/// Why a secondary does not talk to a primary.
+/// Why a secondary refuses a primary.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Unwelcome {
     /// R24.
@@ -71,55 +64,53 @@ pub enum Unwelcome {
     /// Not configured here, or not open.
     #[error("there is no volume {0} here")]
     NoVolume(VolumeName),
-    /// R31: somebody was primary after the one that calls.
-    #[error("epoch {named} is over: {known} has begun")]
+    /// R31: there has been a later primary.
+    #[error("epoch {named} is stale: the current epoch is {known}")]
     OlderEpoch {
-        /// What the caller named.
+        /// The caller's epoch.
         named: Epoch,
-        /// What this copy knows.
+        /// This replica's epoch.
         known: Epoch,
     },
     /// The data areas differ.
     #[error("the data area here has {own} bytes, that of the primary {theirs}")]
     OtherSize {
-        /// Here.
         own: u64,
         /// The primary's.
         theirs: u64,
     },
-    /// The peer's program is too old or too new.
+    /// There is no common protocol version.
     #[error("{0}")]
     OtherWire(Apart),
     /// This server is primary itself, under a newer or the same epoch.
     #[error("it is primary itself, under epoch {0}")]
     PrimaryHere(Epoch),
-    /// The own disk cannot be used.
+    /// The local disk cannot be used.
     #[error("its disk cannot be used: {0}")]
     NoDisk(String),
 }
 
-/// What follows from two copies having met.
+/// The outcome of a handshake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Course {
-    /// They are equal: writes go to both from now on.
+    /// The replicas are equal: writes go to both from now on.
     InStep,
-    /// The peer lacks something: a resync.
+    /// The peer needs a resync.
     Resync {
-        /// All of it; otherwise what either side's maps and logs name (R30).
+        /// Copy everything; otherwise only the extents in either side's dirty maps and logs (R30).
         full: bool,
     },
-    /// Each has data that the other lacks: an operator decides whose is lost.
+    /// Split brain: each has data that the other lacks. An operator decides which to discard.
     Diverged,
-    /// The peer's data is newer than the primary's: never copied over.
+    /// The peer's data is newer than the primary's, and is never overwritten automatically.
     PeerIsNewer,
 }
 
-/// Whether the copy `own`, whose program `speaks` these versions of the frames, lets a primary in that
-/// says `hello`; the version that both then speak. `primary` is the epoch under which this server is
-/// primary itself.
+/// The secondary's decision on a `hello`. Returns the protocol version to use, from those that it `speaks`.
+/// `primary` is the epoch under which this server is itself primary, if any.
 ///
 /// # Errors
-/// Why not.
+/// The reason for refusing.
 pub fn answer(
     own: &LocalCopy,
     lineage: &Lineage,
@@ -148,22 +139,21 @@ pub fn answer(
     Ok(wire)
 }
 
-/// A peer has let a primary in.
+/// The primary's view of a completed handshake.
 #[derive(Clone, Copy, Debug)]
 pub struct Meeting<'a> {
-    /// The primary's copy.
+    /// The primary's replica.
     pub own: &'a LocalCopy,
-    /// The extents that the primary's own dirty map for this peer and its activity log name.
+    /// The number of extents in the primary's dirty map for this peer and in its activity log.
     pub differing: u64,
-    /// The registry has the peer among the good copies.
+    /// The registry lists the peer as up to date.
     pub good: bool,
-    /// The registry says that nobody recorded all that the peer may lack.
+    /// The registry says that no dirty map covers everything that the peer may lack.
     pub compare: bool,
-    /// What the peer answered.
     pub welcome: &'a Welcome,
 }
 
-/// What a primary does with a peer that has let it in.
+/// Decides whether a peer that has accepted this primary needs a resync.
 #[must_use]
 pub fn course(meeting: &Meeting<'_>) -> Course {
     let Meeting { own, differing, good, compare, welcome } = *meeting;
@@ -173,8 +163,8 @@ pub fn course(meeting: &Meeting<'_>) -> Course {
         Compared::Behind => return Course::PeerIsNewer,
         Compared::Same | Compared::Ahead => {}
     }
-    // A copy that is in step hears of each generation before the next one begins. One that is further
-    // behind, and good all the same, is not the one that was in step.
+    // An in-sync replica stores each generation before the next begins. One that is further behind, although
+    // listed as good, is not the replica that was in sync.
     let near = peer.history.generation().next() >= own.history.generation();
     let equal = good && near && !compare && peer.disk != DiskState::Inconsistent;
     if equal && differing == 0 && welcome.differing == 0 {

@@ -1,55 +1,51 @@
-//! The lineage of a copy's data: each generation, and who went on alone with it.
+//! The data generations of a replica, which show whether it is ahead of another, behind it, or diverged.
 
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{Generation, ServerName};
 
-/// The steps that a copy remembers; older ones are forgotten together.
+/// The most steps in a history. Older ones are dropped.
 pub const STEPS_LIMIT: usize = 16;
 
-/// One step: from here on, this server's writes are not on every copy.
+/// The start of a generation, from which one server's writes are no longer on every replica.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HistoryStep {
-    /// The generation that began.
     pub generation: Generation,
-    /// On whose copy.
+    /// The server whose replica continued.
     pub by: ServerName,
 }
 
-/// The lineage of one copy's data, oldest step first.
+/// A replica's generations, oldest first.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct History(pub Vec<HistoryStep>);
 
-/// How one copy's data stands to another's.
+/// The relation of one history to another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Compared {
-    /// The same steps.
     Same,
-    /// This one went further.
     Ahead,
-    /// The other went further.
     Behind,
-    /// Each went a way that the other did not.
+    /// Each has a generation that the other lacks.
     Diverged,
 }
 
 impl History {
-    /// The generation of the data.
+    /// The latest generation.
     #[must_use]
     pub fn generation(&self) -> Generation {
         self.0.last().map(|step| step.generation).unwrap_or_default()
     }
 
-    /// The copy goes on without another one.
+    /// Appends a generation: the replica continues without another one.
     pub fn step(&mut self, generation: Generation, by: &ServerName) {
         self.0.push(HistoryStep { generation, by: by.clone() });
         let surplus = self.0.len().saturating_sub(STEPS_LIMIT);
         self.0.drain(..surplus);
     }
 
-    /// How this one stands to `other`. One that has no steps is a copy that was never used. Generations
-    /// come from one registry, so that a number says all; two copies in step may have heard of the last
-    /// one from different servers.
+    /// Compares two histories. An empty one is that of an unused replica. Only generation numbers are
+    /// compared: they come from one registry, and two in-sync replicas may have recorded different servers
+    /// for the last.
     #[must_use]
     pub fn compare(&self, other: &Self) -> Compared {
         let has = |history: &Self, generation: Generation| {

@@ -1,37 +1,36 @@
-//! Rules of the mirror that its property test takes out, to see whether anybody notices. Outside the
-//! tests of this crate every question here is answered "no" by the compiler.
+//! Mutation testing: safety rules that the mirror's property tests disable, to check that the tests notice.
+//! Outside this crate's tests, [`is`] is a constant `false`.
 
-/// A rule that is taken out.
+/// A rule to disable. Each variant describes the resulting bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Lapse {
-    /// R25: a command may have been decided on older facts.
+    /// R25: a command may be based on stale state.
     OlderFacts,
-    /// R25: "Outdated" may take the last good copy.
+    /// R25: "Outdated" may remove the last good replica.
     NoneGood,
-    /// R25: anybody may speak for a volume, under any epoch, and whatever the facts are. (One of the two
-    /// stands in for the other.)
+    /// R25: any server may issue a volume command, under any epoch and on stale state. (The two checks are
+    /// redundant, so both are disabled.)
     AnyEpoch,
-    /// T2, R40: a copy that is not good may be opened, and its server is given the group.
+    /// R40: an outdated replica may be opened, and its server is given the group.
     AnyCopy,
     /// R26: "UpToDate" counts only when it is known to be committed.
     NotAsIfCommitted,
     /// R26: "UpToDate" is proposed before every write waits for the peer.
     NotYetRequired,
-    /// R26: going on alone does not wait for the commit.
+    /// R26: the primary continues alone before that is committed.
     AloneAtOnce,
-    /// R27: losing the own disk is not committed.
+    /// R27: the loss of the local disk is not committed.
     OwnDiskKeptGood,
-    /// R28: a peer that was not met stays good when the volume is opened.
+    /// R28: an unreachable peer stays good when the volume is opened.
     PeerStaysGood,
     /// R30: the target of a resync stays good.
     TargetStaysGood,
-    /// Nobody compares what nobody recorded, with three copies.
+    /// With three replicas, differences that no dirty map recorded are not compared.
     NotCompared,
 }
 
 #[cfg(test)]
 impl Lapse {
-    /// All of them.
     pub(crate) const ALL: [Self; 11] = [
         Self::OlderFacts,
         Self::NoneGood,
@@ -52,19 +51,19 @@ std::thread_local! {
     static TAKEN_OUT: std::cell::Cell<Option<Lapse>> = const { std::cell::Cell::new(None) };
 }
 
-/// Takes one rule out of this thread.
+/// Disables one rule on this thread.
 #[cfg(test)]
 pub(crate) fn take_out(lapse: Option<Lapse>) {
     TAKEN_OUT.set(lapse);
 }
 
-/// Whether this rule is taken out.
+/// Whether this rule is disabled.
 #[cfg(test)]
 pub(crate) fn is(lapse: Lapse) -> bool {
     TAKEN_OUT.get() == Some(lapse)
 }
 
-/// Whether this rule is taken out.
+/// Whether this rule is disabled.
 #[cfg(not(test))]
 pub(crate) const fn is(_: Lapse) -> bool {
     false

@@ -1,20 +1,20 @@
-//! One mirrored volume: may this copy be written, who is the source, what has to be copied.
+//! The logic of a mirrored volume: which replica may be written, which is the source, and what to resync.
 //!
-//! Three variables say how a volume is on one server, not one: its [`Role`], the quality of its copy
-//! ([`DiskState`]), and its relation to each peer ([`LinkState`]). What the servers agree on (owner,
-//! epoch, which copies are good) is in the registry ([`crate::registry::mirror`]).
+//! A volume's state on one server has three independent parts: its [`Role`], the state of its replica
+//! ([`DiskState`]), and its link to each peer ([`LinkState`]). The shared state (owner, epoch, and the set of
+//! good replicas) is in the registry ([`crate::registry::mirror`]).
 //!
-//! | module | decides | shape |
-//! |---|---|---|
-//! | `state` | the mirror-state decision: what the primary does at each event | machine |
-//! | `handshake` | whether two copies may talk, and what a resync has to copy | plan |
-//! | `wire` | the version of the frames that two programs speak | plan |
-//! | `history` | same, ahead, behind or diverged | data |
-//! | `dirty_map`, `activity` | which extents differ, which may | data |
-//! | `resync` | how fast, and how long yet | machine |
-//! | `lapse` | rules that the tests take out | |
-//! | `geometry` | how a volume is divided | data |
-//! | `events` | what the data path says, and how it is | data |
+//! | module | purpose |
+//! |---|---|
+//! | `state` | the primary's state machine |
+//! | `handshake` | whether two replicas may connect, and what a resync copies |
+//! | `wire` | protocol version negotiation |
+//! | `history` | data generations: same, ahead, behind or diverged |
+//! | `dirty_map`, `activity` | the extents that differ, and those that may |
+//! | `resync` | the resync rate and time remaining |
+//! | `lapse` | rules that mutation tests disable |
+//! | `geometry` | extents and regions |
+//! | `events` | the data path's events and status |
 
 pub mod activity;
 pub mod dirty_map;

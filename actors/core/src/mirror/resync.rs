@@ -1,55 +1,52 @@
-//! How fast a resync copies, and how long it takes yet. Which extents come next is what
-//! [`super::dirty_map::DirtyMap::next_run`] says.
+//! Rate control for a resync. [`super::dirty_map::DirtyMap::next_run`] chooses the extents.
 //!
-//! A resync shares disk and link with the service. Its pace grows while the service's writes are about
-//! as quick as they are without a resync, and shrinks when they are not; it never goes below the floor,
-//! or a resync beside a busy service would not end, and never above the ceiling. Without writes there is
-//! nobody to be slowed down, and it goes as fast as it can.
+//! A resync shares the disk and the link with the application. Its rate grows while the application's write
+//! latency is about normal, and shrinks otherwise. It stays between the floor, which ensures that it
+//! finishes, and the ceiling. Without application writes it runs at the ceiling, or unthrottled.
 
 use std::time::Duration;
 
-/// A resync reads and sends at most so many bytes at a time.
+/// The most bytes that a resync reads and sends at a time.
 pub const RUN: u64 = 1024 * 1024;
 
-/// Writes that take so many times as long as without a resync are too slow.
+/// The factor by which write latency may exceed its baseline.
 const SLOWDOWN: f64 = 2.0;
-/// What slower writes than this are is noise.
+/// Write latency below this never counts as slow.
 const QUICK: Duration = Duration::from_micros(200);
-/// The first pace: four times the floor, and no less than this many bytes a second.
+/// The lowest initial rate, in bytes per second. The initial rate is four times the floor if that is more.
 const FIRST: u64 = 64 * 1024 * 1024;
-/// The most that one sample weighs in the usual time of a write.
+/// The highest weight of one sample in the moving averages.
 const WEIGHT: f64 = 0.2;
 
-/// What was measured since the last sample.
+/// The measurements of one period.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Sample {
-    /// How long that was.
     pub span: Duration,
-    /// Bytes of the resync that were gone through.
+    /// Bytes resynced.
     pub copied: u64,
-    /// The service's writes that were answered.
+    /// Application writes completed.
     pub writes: u64,
-    /// How long they took on average; of no meaning without writes.
+    /// Their mean latency; meaningless without writes.
     pub latency: Duration,
 }
 
-/// The pace of one resync.
+/// The rate controller of one resync.
 #[derive(Clone, Debug)]
 pub struct Pace {
     floor: u64,
-    /// Zero: none.
+    /// Zero means no limit.
     ceiling: u64,
-    /// Bytes a second that are allowed now.
+    /// The current limit in bytes per second.
     allowed: u64,
-    /// How long writes take when they are not slowed down, in seconds.
+    /// The baseline write latency in seconds.
     usual: Option<f64>,
-    /// Bytes a second, lately.
+    /// The recent rate in bytes per second.
     rate: f64,
 }
 
 impl Pace {
-    /// With a floor and a ceiling in bytes a second; a ceiling of zero is none. `usual`: how long the
-    /// service's writes took before the resync began, where that was measured.
+    /// `floor` and `ceiling` are in bytes per second; a ceiling of zero means no limit. `usual` is the write
+    /// latency before the resync, if measured.
     #[must_use]
     pub fn new(floor: u64, ceiling: u64, usual: Option<Duration>) -> Self {
         let floor = floor.max(1);
@@ -64,20 +61,20 @@ impl Pace {
         if self.ceiling == 0 { rate } else { rate.min(self.ceiling) }
     }
 
-    /// Bytes a second that the resync may copy now; `None`: as many as it can.
+    /// The current limit in bytes per second; `None` if unthrottled.
     #[must_use]
     pub fn allowed(&self) -> Option<u64> {
         (self.allowed < u64::MAX).then_some(self.allowed)
     }
 
-    /// How long to wait before the next run, when so many bytes were gone through in so long a time.
+    /// The pause before the next run, after `bytes` were processed in `took`.
     #[must_use]
     pub fn wait(&self, bytes: u64, took: Duration) -> Duration {
         let Some(allowed) = self.allowed() else { return Duration::ZERO };
         Duration::from_secs_f64(bytes as f64 / allowed as f64).saturating_sub(took)
     }
 
-    /// Follows what was measured; several times a second is enough.
+    /// Adjusts the limit. A few samples per second are enough.
     pub fn on(&mut self, sample: &Sample) {
         let span = sample.span.as_secs_f64();
         if span <= 0.0 {
@@ -91,7 +88,7 @@ impl Pace {
         }
         let latency = sample.latency.as_secs_f64();
         let usual = *self.usual.get_or_insert(latency);
-        // What is quicker than usual is the usual from now on; what is slower, only slowly.
+        // The baseline falls quickly and rises slowly.
         let weight = if latency < usual { WEIGHT } else { WEIGHT / 20.0 };
         self.usual = Some(usual * (1.0 - weight) + latency * weight);
         let slow = latency > (usual * SLOWDOWN).max(QUICK.as_secs_f64());
@@ -100,13 +97,13 @@ impl Pace {
         self.allowed = self.bounded(next.max(1));
     }
 
-    /// Bytes a second, lately.
+    /// The recent rate in bytes per second.
     #[must_use]
     pub fn rate(&self) -> u64 {
         self.rate as u64
     }
 
-    /// How long so many bytes take at that rate; `None` while nothing is known.
+    /// The time for `bytes` at that rate; `None` until a rate is known.
     #[must_use]
     pub fn remaining(&self, bytes: u64) -> Option<Duration> {
         if bytes == 0 {

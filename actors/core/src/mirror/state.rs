@@ -1,29 +1,30 @@
-//! The mirror-state decision: what a server does with its copy of a volume at each event.
+//! The mirror state machine: what a server does with its replica of a volume at each event.
 //!
 //! ```text
-//!            promote                 stored, met or given up              committed
+//!            promote          epoch stored, peers connected or timed out       committed
 //!  Closed ───────────► Opening ───────────────────────────► (without) ───────────────► Open
 //!    ▲                                                                                  │
-//!    └──────────────────────── demote: device away, peers flushed, Close ◄──────────────┘
+//!    └────────────────────── demote: device removed, peers flushed, Close ◄─────────────┘
 //! ```
 //!
-//! One such machine runs on each server that has a copy. A secondary needs no decision of its own but
-//! [`super::handshake::answer`]; its machine is closed and only follows the registry. The data path never
-//! waits for the machine: a write whose peer is [`PeerMode::Required`] and away is simply not answered
-//! until the machine has changed the mode (R26, R32).
+//! One runs on each server that has a replica. On a secondary it stays closed and only follows the registry;
+//! the secondary's one decision is [`super::handshake::answer`]. The data path never calls the machine
+//! synchronously: a write whose peer is [`PeerMode::Required`] and disconnected just stays pending until the
+//! machine changes the mode (R26, R32).
 //!
-//! The machine compares, after each event, what is with what should be, and asks for the next step:
+//! After each event the machine reconciles the actual state with the desired one, and requests the next step:
 //!
-//! | file | what |
+//! | file | purpose |
 //! |---|---|
-//! | `opening` | the facts, the epoch, and when the device may come up (R28) |
-//! | `peers` | each peer: met, in step, to be copied to, lost |
-//! | `proposals` | what to commit, and what counts while nobody knows whether it is (R25, R26) |
-//! | `disk` | the own disk fails (R27) |
-//! | `closing` | the way back |
+//! | `opening` | registering the volume, its epoch, and when the device may come up (R28) |
+//! | `peers` | each peer: connected, in sync, resyncing or lost |
+//! | `proposals` | what to commit, and what to assume while the outcome is unknown (R25, R26) |
+//! | `disk` | failure of the local disk (R27) |
+//! | `closing` | demotion |
 //!
-//! Registry events are the truth: a proposal is settled once facts newer than those it was decided on
-//! are known here, whatever was said of its outcome. By then it is in them, or is refused (R25).
+//! Registry events are authoritative. A proposal is settled once this server sees a volume revision newer
+//! than the one that it read, whatever its reported outcome: by then it has been applied, or will be refused
+//! (R25).
 
 mod closing;
 mod disk;
@@ -50,37 +51,36 @@ use crate::{
     registry::mirror::Volume,
 };
 
-/// The machine.
+/// The state machine of one replica.
 #[derive(Clone, Debug)]
 pub struct Mirror {
-    /// The settings.
     pub rules: Rules,
-    /// The own copy, as its management area describes it. Given anew before each `Promote`: as a
-    /// secondary it may have become another one.
+    /// The local replica's metadata. Refreshed before each `Promote`, because it may have changed as a
+    /// secondary.
     pub own: Option<LocalCopy>,
-    /// Peers that are known to be down: an opening puts them out with its own entry, and does not wait
-    /// for them. Given anew before each `Promote`; nothing unsafe follows if it is wrong.
+    /// Peers known to be down. `Open` marks them outdated at once, without waiting for them. Refreshed before
+    /// each `Promote`; a wrong value is not unsafe.
     pub away: BTreeSet<ServerName>,
     facts: Option<(Volume, Revision)>,
-    /// Who owns the group, under which epoch.
+    /// The group's owner and epoch.
     owner: Option<(ServerName, Epoch)>,
-    /// From `Promote` until everything is put away again.
+    /// Present from `Promote` until the volume is closed.
     tenure: Option<Tenure>,
     peers: BTreeMap<ServerName, Peer>,
-    /// The proposal that waits for its outcome (R26): there is never a second one.
+    /// The proposal in flight. There is at most one (R26).
     asked: Option<Asked>,
-    /// Copies for which "UpToDate" was proposed, on facts of which revision: until newer facts are
-    /// known they count as good (R26).
+    /// Replicas proposed as "UpToDate", with the revision that the proposal read. They count as good until a
+    /// newer revision is seen (R26).
     claimed: BTreeMap<ServerName, Revision>,
     /// The generation that is being stored.
     storing: Option<Generation>,
     disk: OwnDisk,
-    /// Resyncs rest, by an operator's word.
+    /// An operator has paused resyncs.
     resting: bool,
 }
 
 impl Mirror {
-    /// For a copy that is open as a secondary.
+    /// A machine for a replica that is open as a secondary.
     #[must_use]
     pub fn new(rules: Rules, own: Option<LocalCopy>) -> Self {
         Self {
@@ -111,7 +111,6 @@ impl Mirror {
         self.tenure.as_ref().and_then(|tenure| tenure.epoch)
     }
 
-    /// What follows from an event.
     pub fn on(&mut self, event: Event) -> Vec<Action> {
         let mut todo = Vec::new();
         self.note(event, &mut todo);
@@ -136,11 +135,11 @@ impl Mirror {
         todo
     }
 
-    /// What an event says by itself.
+    /// Applies an event, before reconciliation.
     fn note(&mut self, event: Event, todo: &mut Vec<Action>) {
         match event {
             Event::Registry { volume, owner } => {
-                // Never back: an event that was under way for long says nothing new.
+                // Ignore a delayed event with an older revision.
                 if volume.as_ref().map(|(_, at)| *at) >= self.facts.as_ref().map(|(_, at)| *at)
                     || volume.is_none()
                 {
@@ -192,7 +191,7 @@ impl Mirror {
         }
     }
 
-    /// The revision of the facts that are known; zero where there are none.
+    /// The revision of the volume's registry entry; zero if there is none.
     fn revision(&self) -> Revision {
         self.facts.as_ref().map_or(Revision(0), |(_, revision)| *revision)
     }
@@ -201,7 +200,7 @@ impl Mirror {
         self.facts.as_ref().is_some_and(|(facts, _)| facts.good.contains(server))
     }
 
-    /// Good, or perhaps so: "UpToDate" was proposed, and nobody knows yet what came of it (R26).
+    /// Whether a replica is good, or was proposed as "UpToDate" with the outcome still unknown (R26).
     fn may_be_good(&self, server: &ServerName) -> bool {
         self.is_good(server) || self.claimed.contains_key(server)
     }
@@ -210,13 +209,13 @@ impl Mirror {
         self.own.as_ref().map(|own| own.history.generation()).unwrap_or_default()
     }
 
-    /// The own copy has kept the last generation that the registry knows.
+    /// Whether the local replica has stored the registry's latest generation.
     fn is_stepped(&self) -> bool {
         let known = self.facts.as_ref().map(|(facts, _)| facts.generation).unwrap_or_default();
         self.storing.is_none() && self.generation() >= known
     }
 
-    /// Keeps a new generation on the own copy: before it all that follows from the commit waits.
+    /// Stores a new generation on the local replica. Everything that follows from its commit waits for that.
     fn keep_step(&mut self, todo: &mut Vec<Action>) {
         let Some((facts, _)) = &self.facts else { return };
         if self.storing.is_some() || self.generation() >= facts.generation {
@@ -235,7 +234,7 @@ impl Mirror {
         if let (Some(generation), Some(own)) = (self.storing.take(), &mut self.own) {
             own.history.step(generation, &self.rules.me);
             if own.disk == DiskState::Inconsistent {
-                own.disk = DiskState::Consistent; // an operator's word made it whole
+                own.disk = DiskState::Consistent; // an operator forced it
             }
         }
     }

@@ -1,21 +1,25 @@
-//! The property: whatever happens to servers that keep copies of one volume, a block that is read after
-//! a promotion is the last one that was answered, or a later one that was not; what was flushed survives
-//! the loss of everybody's power; no copy is written in two places in one epoch; and when faults end, all
-//! copies become good and equal again. The machine, the handshake, the dirty maps, the activity log and
-//! the registry's `apply` are the real ones; disks, streams, processes and the client are made of numbers.
+//! Property tests of the mirror. Under any faults:
 //!
-//! | file | what |
+//! - a block read after a promotion holds the last acknowledged write, or a later unacknowledged one;
+//! - flushed data survives a power loss on all servers;
+//! - no two replicas are writable in one epoch;
+//! - once faults end, all replicas become good and equal again.
+//!
+//! The state machine, handshake, dirty maps, activity log and the registry's `apply` are real. Disks,
+//! streams, processes and the client are simulated.
+//!
+//! | file | purpose |
 //! |---|---|
-//! | `world`, `registry`, `process`, `orders` | servers, the registry they share, machines and what they order |
+//! | `world`, `registry`, `process`, `orders` | the servers, their shared registry, their state machines and actions |
 //! | `disk`, `path`, `requests`, `streams`, `frames` | the data path, one small step at a time |
-//! | `promise` | what the client was told, and what every good copy owes therefore |
-//! | `moves` | everything that can happen next, as data |
-//! | `walk`, `windows`, `settings`, `rest`, `shrink` | random walks with faults at the worst moments, and how they end |
-//! | `rules` | each rule taken out, and noticed by walks |
-//! | `story`, `stories/*.txt` | each rule and each path as a story, told with the rule and without it |
-//! | `exhaustive` | every interleaving of a tiny world, to a depth |
-//! | `placed` | whom a group is given to after all lost their power (R40) |
-//! | `states`, `table` | what the machine does in each situation at each event: `docs/mirror-states.md` |
+//! | `promise` | the acknowledged writes that every good replica must hold |
+//! | `moves` | every possible next step, as data |
+//! | `walk`, `windows`, `settings`, `rest`, `shrink` | random walks with faults at critical moments |
+//! | `rules` | mutation tests: the walks must notice each disabled rule |
+//! | `story`, `stories/*.txt` | a scripted scenario for each rule and path, run with and without the rule |
+//! | `exhaustive` | every interleaving of a minimal model, to a fixed depth |
+//! | `placed` | placement after a power loss on all servers (R40) |
+//! | `states`, `table` | the table of transitions in `docs/mirror-states.md` |
 
 #![allow(clippy::unwrap_used, clippy::panic, clippy::cast_possible_truncation, clippy::disallowed_methods)]
 

@@ -1,44 +1,39 @@
-//! Which versions of the mirror's frames a program speaks, so that two programs find one that both
-//! understand.
+//! Version negotiation for the replication protocol.
 //!
-//! A primary says in its [`Hello`](super::handshake::Hello) which versions it speaks; the secondary takes
-//! the newest that both do, and names it in its [`Welcome`](super::handshake::Welcome). Frames of that
-//! stream, and of the one beside it, are of that version. The greetings themselves are of the form of
-//! version 1 for ever, with what is new at their end: an older program reads what it knows and leaves the
-//! rest, a newer one knows what it means that the rest is missing.
+//! The primary lists its versions in its [`Hello`](super::handshake::Hello). The secondary picks the highest
+//! common one and names it in its [`Welcome`](super::handshake::Welcome). That version applies to the stream
+//! and to its companion stream. The handshake messages keep the layout of version 1, with new fields
+//! appended: an older program ignores them, and a newer one supplies defaults for missing ones.
 
 use std::fmt;
 
 use serde::{Deserialize, Deserializer, Serialize};
 
-/// Versions of the frames, from one to another.
+/// An inclusive range of protocol versions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "Said")]
 pub struct Wires {
-    /// The oldest. A program that knows of one version only reads just this, and answers if it is its
-    /// own.
+    /// A program that knows only one version reads just this field, and answers if it matches.
     pub oldest: u32,
-    /// The newest; not less.
+    /// At least `oldest`.
     pub newest: u32,
 }
 
 impl Wires {
-    /// What this program speaks.
+    /// The versions that this program supports.
     pub const OURS: Self = Self::only(FIRST);
 
-    /// One version.
     #[must_use]
     pub const fn only(version: u32) -> Self {
         Self { oldest: version, newest: version }
     }
 
-    /// Whether this version is among them.
     #[must_use]
     pub fn has(self, version: u32) -> bool {
         (self.oldest..=self.newest).contains(&version)
     }
 
-    /// The newest version that both have.
+    /// The highest common version.
     #[must_use]
     pub fn common(self, other: Self) -> Option<u32> {
         let newest = self.newest.min(other.newest);
@@ -55,10 +50,10 @@ impl fmt::Display for Wires {
     }
 }
 
-/// The version before there were two. It is also the form of greetings.
+/// The first protocol version, whose layout the handshake messages keep.
 pub const FIRST: u32 = 1;
 
-/// As it is read: a program of the first version says one number.
+/// The wire form. A version 1 program sends only one number.
 #[derive(Deserialize)]
 struct Said {
     oldest: u32,
@@ -72,28 +67,28 @@ impl From<Said> for Wires {
     }
 }
 
-/// What a greeting ends with, if the program that said it knew of it.
+/// Reads an appended field that an older sender omits.
 fn if_said<'de, D: Deserializer<'de>>(end: D) -> Result<Option<u32>, D::Error> {
     Ok(u32::deserialize(end).ok())
 }
 
-/// The version that a welcome names; a program that names none speaks the first.
+/// The version in a `Welcome`; the first if it names none.
 pub(super) fn chosen<'de, D: Deserializer<'de>>(end: D) -> Result<u32, D::Error> {
     Ok(if_said(end)?.unwrap_or(FIRST))
 }
 
-/// What two programs speak that have no version in common.
+/// The versions of two programs that have none in common.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "SaidApart", into = "SaidApart")]
 pub struct Apart {
-    /// The secondary, which says so.
+    /// The secondary's.
     pub own: Wires,
-    /// The primary.
+    /// The primary's.
     pub theirs: Wires,
 }
 
 impl Apart {
-    /// The secondary's program is the older one.
+    /// Whether the secondary's program is the older one.
     #[must_use]
     pub fn is_secondary_older(&self) -> bool {
         self.own.newest < self.theirs.oldest
@@ -107,7 +102,7 @@ impl fmt::Display for Apart {
     }
 }
 
-/// As it is said: first what a program of the first version reads, and what it says itself.
+/// The wire form, which begins with the fields that a version 1 program reads and writes.
 #[derive(Serialize, Deserialize)]
 struct SaidApart {
     own: u32,

@@ -1,16 +1,16 @@
-//! The words for how a volume is on one server.
+//! The states of a volume on one server: role, disk state and link state.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// What a server does with a volume.
+/// A server's role for a volume.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Role {
     /// It may be written here.
     Primary,
-    /// It receives.
+    /// It receives the primary's writes.
     #[default]
     Secondary,
 }
@@ -24,28 +24,27 @@ impl fmt::Display for Role {
     }
 }
 
-/// The quality of one copy, in DRBD's words.
+/// The state of one replica, with DRBD's names.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DiskState {
-    /// There is no disk here, or it was put aside.
+    /// There is no disk here, or it was detached.
     #[default]
     Diskless,
-    /// It has failed.
     Failed,
-    /// Some of it is old and some new: a resync into it has begun and not ended.
+    /// A mixture of old and new data: a resync into it has not finished.
     Inconsistent,
-    /// It is whole, as of some moment in the past.
+    /// Consistent as of some earlier time.
     Outdated,
-    /// It is whole; whether it is the newest only the registry knows, and that is not open.
+    /// Consistent, but the registry is not available to say whether it is up to date.
     Consistent,
-    /// It is whole and has all that was ever acknowledged.
+    /// Consistent, with every acknowledged write.
     UpToDate,
 }
 
 impl DiskState {
-    /// How a copy is, from what its own management area says of it and from whether the registry has
-    /// it among the good ones (`None`: the registry is not known).
+    /// Combines the state in a replica's management area with whether the registry lists it as good (`None`:
+    /// the registry is not available).
     #[must_use]
     pub fn of(own: Self, good: Option<bool>) -> Self {
         match (own, good) {
@@ -70,14 +69,12 @@ impl fmt::Display for DiskState {
     }
 }
 
-/// A volume's relation to one peer.
+/// The state of the link to one peer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum LinkState {
-    /// No stream.
     #[default]
     Disconnected,
-    /// The two sides find out about each other.
     Handshaking,
     /// Writes go to both.
     Connected,
@@ -85,9 +82,9 @@ pub enum LinkState {
     SyncSource,
     /// What this copy lacks is copied from the peer.
     SyncTarget,
-    /// A resync waits until an operator lets it go on.
+    /// An operator has paused the resync.
     Paused,
-    /// No stream: each side has data that the other lacks, and an operator decides whose is lost.
+    /// Split brain: disconnected until an operator decides whose data to discard.
     Diverged,
 }
 
@@ -105,17 +102,17 @@ impl fmt::Display for LinkState {
     }
 }
 
-/// The colour of a copy in the mirror helper (C21).
+/// A replica's colour, as in CLUSTERPRO's Mirror Disk Helper.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Colour {
-    /// In step.
+    /// In sync.
     Green,
-    /// Being copied.
+    /// Resyncing.
     Yellow,
-    /// Not usable: outdated, failed, or with nobody in step with it.
+    /// Outdated, failed, or without an in-sync peer.
     Red,
-    /// Not known: no server there, no volume yet.
+    /// Unknown: the server is down, or the volume does not exist yet.
     Grey,
 }
 
@@ -131,7 +128,6 @@ impl fmt::Display for Colour {
 }
 
 impl Colour {
-    /// The colour of a copy.
     #[must_use]
     pub fn of(disk: DiskState, link: LinkState) -> Self {
         match (disk, link) {

@@ -28,10 +28,7 @@ pub enum Rejection {
     /// It has not joined.
     NotJoined,
     /// It is down.
-    Down {
-        /// Why.
-        because: String,
-    },
+    Down { because: String },
     /// It is being shut down.
     Leaving,
     /// It is on standby.
@@ -41,48 +38,23 @@ pub enum Rejection {
     /// It could not stop a resource of the group when its lease expired (R42).
     Leftover,
     /// It is in another server pool.
-    OtherPool {
-        /// Which.
-        pool: PoolName,
-    },
+    OtherPool { pool: PoolName },
     /// An exclusive group is there or moving there, and the two cannot share a server.
-    Exclusive {
-        /// Which.
-        group: GroupName,
-    },
+    Exclusive { group: GroupName },
     /// Another group has not yet released an address, mount or volume that this one needs.
-    StillHeld {
-        /// Which group.
-        by: GroupName,
-        /// What.
-        thing: Thing,
-    },
+    StillHeld { by: GroupName, thing: Thing },
     /// A local hard dependency is not up there.
-    NotUpThere {
-        /// What.
-        named: Named,
-    },
+    NotUpThere { named: Named },
     /// A global hard dependency is not up anywhere.
-    NotUp {
-        /// What.
-        named: Named,
-    },
+    NotUp { named: Named },
     /// A stop dependency is about to stop there.
-    Stopping {
-        /// What.
-        named: Named,
-    },
+    Stopping { named: Named },
     /// No pullup dependency has started there.
     NotPulledUp,
     /// The agent's promotion score for this server is negative, or not reported yet.
-    NotFit {
-        /// Which resource.
-        resource: String,
-        score: Option<i64>,
-    },
+    NotFit { resource: String, score: Option<i64> },
     /// Its replica of one of the group's mirrored volumes is not up to date.
     NotGood {
-        /// Which volume.
         volume: VolumeName,
         /// The servers with an up-to-date replica.
         good: BTreeSet<ServerName>,

@@ -9,9 +9,7 @@ use crate::{
 /// A command to propose, with its reason.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Decision {
-    /// What.
     pub command: Command,
-    /// Why.
     pub reason: Reason,
     /// The registry objects that the decision read, with their revisions (R12).
     pub read: Vec<(Key, Revision)>,

@@ -16,11 +16,10 @@ use crate::{
     registry::state::{ServerMode, Target},
 };
 
-/// A final action that is not taken, and why.
+/// A withheld final action, with the reason.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Withheld {
     pub group: GroupName,
-    /// Which resource.
     pub resource: ResourceName,
     /// The server that the action would take down.
     pub server: ServerName,
@@ -32,16 +31,9 @@ pub struct Withheld {
 #[serde(tag = "why", rename_all = "snake_case")]
 pub enum Because {
     /// Too few voters would be left.
-    Quorum {
-        /// How many.
-        left: usize,
-        needed: usize,
-    },
+    Quorum { left: usize, needed: usize },
     /// No other server could run a group.
-    LastServer {
-        /// Which group.
-        group: GroupName,
-    },
+    LastServer { group: GroupName },
 }
 
 impl fmt::Display for Withheld {

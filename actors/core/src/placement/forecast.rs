@@ -50,52 +50,30 @@ pub struct Picture {
 #[serde(tag = "what_if", rename_all = "snake_case")]
 pub enum Change {
     /// A server loses power.
-    ServerDown {
-        /// Which.
-        server: ServerName,
-    },
+    ServerDown { server: ServerName },
     /// A server starts.
-    ServerUp {
-        /// Which.
-        server: ServerName,
-    },
+    ServerUp { server: ServerName },
     /// An operator puts a server on standby.
-    Standby {
-        /// Which.
-        server: ServerName,
-    },
+    Standby { server: ServerName },
     /// An operator ends a server's standby.
-    Resume {
-        /// Which.
-        server: ServerName,
-    },
+    Resume { server: ServerName },
     /// A server's link to a network goes down, and its floating IP addresses there fail. If this was its last
     /// heartbeat path, the server is lost.
-    CableCut {
-        /// Whose.
-        server: ServerName,
-        /// To which network.
-        network: NetworkName,
-    },
+    CableCut { server: ServerName, network: NetworkName },
     /// An operator moves a group.
     Move {
-        /// Which.
         group: GroupName,
         /// The destination; by default the next eligible server.
         to: Option<ServerName>,
     },
     /// An operator starts a group.
     Start {
-        /// Which.
         group: GroupName,
         /// By default the best eligible server.
         on: Option<ServerName>,
     },
     /// An operator stops a group.
-    Stop {
-        /// Which.
-        group: GroupName,
-    },
+    Stop { group: GroupName },
     /// An operator pushes a configuration.
     Configure { config: Box<ClusterConfig> },
     /// An operator restores an earlier desired state.
@@ -129,10 +107,7 @@ pub enum Ended {
     /// The round limit was reached before a steady state. The steps up to then are shown.
     Unfinished { rounds: u32 },
     /// These groups should stop, but wait for ever for others to stop first.
-    Waiting {
-        /// Which.
-        groups: Vec<GroupName>,
-    },
+    Waiting { groups: Vec<GroupName> },
     /// The registry refused a decision, and nothing else was in progress.
     Stuck { refusal: Refusal },
 }

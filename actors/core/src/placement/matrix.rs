@@ -19,19 +19,15 @@ use crate::{
 #[serde(tag = "lost", rename_all = "snake_case")]
 pub enum Loss {
     Server {
-        /// Which.
         server: ServerName,
     },
     /// One server's link to a heartbeat network.
     Cable {
-        /// Whose.
         server: ServerName,
-        /// To which network.
         network: NetworkName,
     },
     /// A whole heartbeat network.
     Network {
-        /// Which.
         network: NetworkName,
     },
 }

@@ -30,9 +30,7 @@ pub struct RecordedInput {
 /// A serializable [`Decision`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Decided {
-    /// What.
     pub command: Command,
-    /// Why.
     pub reason: Reason,
     /// The registry objects that the decision read, with their revisions.
     pub read: Vec<(Key, Revision)>,

@@ -31,7 +31,6 @@ use crate::{
 /// The explanation of one unit's placement.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
-    /// Which.
     pub unit: GroupName,
     pub place: Place,
     /// Every configured server, by number.
@@ -46,28 +45,13 @@ pub struct Report {
 #[serde(tag = "is", rename_all = "snake_case")]
 pub enum Place {
     /// A server owns it.
-    Owned {
-        /// Which.
-        server: ServerName,
-        because: Reason,
-    },
+    Owned { server: ServerName, because: Reason },
     /// A server owns it and should release it.
-    Leaves {
-        /// Which.
-        server: ServerName,
-        /// Why.
-        because: Reason,
-    },
+    Leaves { server: ServerName, because: Reason },
     /// It has no owner, and is being assigned to this server.
-    Goes {
-        /// Which.
-        server: ServerName,
-    },
+    Goes { server: ServerName },
     /// It has no owner.
-    Nowhere {
-        /// Why.
-        because: Idle,
-    },
+    Nowhere { because: Idle },
 }
 
 /// Why a unit has no owner.
@@ -79,45 +63,37 @@ pub enum Idle {
     NotWanted,
     /// A pullup dependency has started, so its desired state is about to become online.
     PulledUp {
-        /// What.
         by: GroupName,
     },
     /// Its failover is manual: an operator starts it again.
     OperatorStarts,
     /// It stopped with a dependency, and nothing has pulled it up since.
     StoppedWith {
-        /// What.
         on: GroupName,
     },
     /// No server is eligible.
     NoServer,
     /// No otherwise eligible server has an up-to-date replica of one of its volumes (R40).
     WaitsForCopy {
-        /// Which volume.
         volume: VolumeName,
         /// The servers with an up-to-date replica.
         on: BTreeSet<ServerName>,
     },
     /// Another group has not yet released an address, mount or volume that it needs.
     StillHeld {
-        /// Which group.
         by: GroupName,
-        /// What.
         thing: Thing,
     },
     /// A hard dependency is not up on any eligible server.
     Needs {
-        /// What.
         named: Named,
     },
     /// It waits for a weak dependency that is starting.
     StartsAfter {
-        /// What.
         named: Named,
     },
     /// Other groups are started for it first.
     OthersFirst {
-        /// Which.
         groups: Vec<GroupName>,
     },
     /// The cluster has just started, and a better server may be up in a moment.
@@ -139,21 +115,14 @@ pub enum Standing {
     /// It owns the unit.
     Owner,
     /// It is not eligible.
-    Rejected {
-        /// Why.
-        why: Rejection,
-    },
+    Rejected { why: Rejection },
     /// It is the best eligible server.
     Best {
         /// The rule by which it beats the runner-up, if there is one.
         by: Option<Rule>,
     },
     /// It is eligible, but another server is better.
-    Worse {
-        /// Which.
-        than: ServerName,
-        by: Rule,
-    },
+    Worse { than: ServerName, by: Rule },
     /// It is better than the owner, but a running unit is not moved for a preference.
     Stays {
         /// The rule by which it would be better.

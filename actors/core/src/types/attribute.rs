@@ -1,32 +1,28 @@
-//! One key of a type: its name, what may stand there, and what holds where nothing does.
+//! The attributes of built-in types: name, kind of value, default and range.
 
 use crate::config::{Value, ValueKind, dependency_syntax::Side, spelling::one_of};
 
 /// One attribute of a built-in type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BuiltIn {
-    /// Its name in the configuration file.
+    /// Its key in the configuration file.
     pub name: &'static str,
-    /// What its values are.
     pub kind: AttributeKind,
-    /// Its value where nothing is given.
     pub default: Preset,
-    /// The least and the greatest number; milliseconds, for durations.
+    /// The inclusive bounds; in milliseconds for durations.
     pub range: Option<(i64, i64)>,
-    /// A resource must give it.
     pub required: bool,
-    /// Single servers may have another value, in `per_server`.
+    /// It can be overridden in `per_server`.
     pub per_server: bool,
-    /// Only what runs programs has it.
+    /// Only types that run programs have it.
     pub of_programs: bool,
-    /// What it means.
+    /// The description for users.
     pub doc: &'static str,
 }
 
-/// What the values of an attribute are, also where that is more than [`ValueKind`] can say.
+/// The syntax of an attribute's values; more specific than [`ValueKind`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AttributeKind {
-    /// One value.
     Value(ValueKind),
     /// One of these words.
     Word(&'static [&'static str]),
@@ -38,20 +34,20 @@ pub enum AttributeKind {
     Dependencies(Side),
     /// A program and its arguments.
     Command,
-    /// An address, perhaps with its interface.
+    /// An IP address, optionally with its interface.
     Address,
-    /// A place in the file system, from the root on.
+    /// An absolute path.
     Path,
-    /// So many bytes.
+    /// A size in bytes.
     Size,
-    /// Names with values, of which only what runs it knows the meaning.
+    /// Names and values that only the agent interprets.
     Parameters,
-    /// A table of its own.
+    /// A nested table.
     Table,
 }
 
 impl AttributeKind {
-    /// The kind of value in which it can be given as one.
+    /// The [`ValueKind`] in which it is stored.
     #[must_use]
     pub fn as_value(self) -> ValueKind {
         match self {
@@ -61,7 +57,7 @@ impl AttributeKind {
         }
     }
 
-    /// What may be given, for people.
+    /// A description of the valid values, for messages.
     #[must_use]
     pub fn expected(self) -> String {
         match self {
@@ -82,7 +78,7 @@ impl AttributeKind {
 }
 
 impl ValueKind {
-    /// What may be given, for people.
+    /// A description of the valid values, for messages.
     #[must_use]
     pub fn expected(self) -> &'static str {
         match self {
@@ -94,23 +90,17 @@ impl ValueKind {
     }
 }
 
-/// A default that can stand in a table.
+/// A default value that can be written in a `const`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Preset {
-    /// None.
     Nothing,
-    /// A number.
     Number(i64),
-    /// Yes or no.
     Flag(bool),
-    /// Text.
     Text(&'static str),
-    /// A span of time.
     Seconds(u64),
 }
 
 impl Preset {
-    /// As a value.
     #[must_use]
     pub fn value(self) -> Option<Value> {
         match self {
@@ -128,7 +118,7 @@ pub(super) const INTEGER: AttributeKind = AttributeKind::Value(ValueKind::Intege
 pub(super) const BOOLEAN: AttributeKind = AttributeKind::Value(ValueKind::Boolean);
 pub(super) const DURATION: AttributeKind = AttributeKind::Value(ValueKind::Duration);
 
-/// A day, in milliseconds: no time-out or interval is longer.
+/// A day in milliseconds: the limit of timeouts and intervals.
 pub(super) const DAY: i64 = 24 * 3600 * 1000;
 /// A year, in milliseconds.
 pub(super) const YEAR: i64 = 365 * DAY;
@@ -168,7 +158,7 @@ impl BuiltIn {
         Self { of_programs: true, ..self }
     }
 
-    /// Its name in the reference and in scripts.
+    /// Its name in Oracle Clusterware and in scripts.
     #[must_use]
     pub fn reference(&self) -> String {
         if self.name == "comment" { "DESCRIPTION".to_owned() } else { self.name.to_uppercase() }

@@ -51,16 +51,13 @@ pub(super) const RESOURCE: ResourceType = ResourceType {
         attribute(
             "auto_start",
             AttributeKind::Word(&["always", "restore", "never"]),
-            "Whether it starts with the cluster: always, restore (if its desired state was online), or never.",
+            "Whether it starts with the cluster: always, restore (if its desired state was online), or \
+             never.",
         )
         .default(Preset::Text("always")),
-        attribute(
-            "restart_attempts",
-            INTEGER,
-            "Restarts on the same server before it fails over.",
-        )
-        .default(Preset::Number(RESTART_ATTEMPTS as i64))
-        .range(0, 1000),
+        attribute("restart_attempts", INTEGER, "Restarts on the same server before it fails over.")
+            .default(Preset::Number(RESTART_ATTEMPTS as i64))
+            .range(0, 1000),
         attribute("uptime_threshold", DURATION, "Uptime after which its failure counters are reset.")
             .default(Preset::Seconds(60))
             .range(1000, YEAR),
@@ -87,8 +84,12 @@ pub(super) const RESOURCE: ResourceType = ResourceType {
             "Its start dependencies on other resources.",
         )
         .default(Preset::Text("")),
-        attribute("stop_dependencies", AttributeKind::Dependencies(Side::Stop), "The resources whose stop also stops it.")
-            .default(Preset::Text("")),
+        attribute(
+            "stop_dependencies",
+            AttributeKind::Dependencies(Side::Stop),
+            "The resources whose stop also stops it.",
+        )
+        .default(Preset::Text("")),
         attribute(
             "on_stop_failure",
             AttributeKind::Table,
@@ -143,7 +144,8 @@ pub(super) const RESOURCE: ResourceType = ResourceType {
             .of_programs(),
         attribute("user", STRING, "The user that runs its programs; by default Tasuki's own.").of_programs(),
         attribute("directory", STRING, "The working directory of its programs.").of_programs(),
-        attribute("environment", AttributeKind::Table, "Additional environment variables for its programs.").of_programs(),
+        attribute("environment", AttributeKind::Table, "Additional environment variables for its programs.")
+            .of_programs(),
     ],
 };
 
@@ -164,7 +166,8 @@ pub(super) const PLACED: ResourceType = ResourceType {
         attribute(
             "placement",
             AttributeKind::Word(&["balanced", "favored", "restricted"]),
-            "balanced: the server with the least LOAD; favored: HOSTING_MEMBERS first; restricted: those only.",
+            "balanced: the server with the least LOAD; favored: HOSTING_MEMBERS first; restricted: those \
+             only.",
         )
         .default(Preset::Text("balanced")),
         attribute(

@@ -46,7 +46,8 @@ pub(super) const TYPE: ResourceType = ResourceType {
         attribute(
             "mount_users",
             AttributeKind::Word(&["end", "wait"]),
-            "Processes that still use the mount at a stop: end terminates, then kills them; wait waits for them.",
+            "Processes that still use the mount at a stop: end terminates, then kills them; wait waits for \
+             them.",
         )
         .default(Preset::Text("end")),
         attribute("start_timeout", DURATION, "The timeout for fsck and mount together.")

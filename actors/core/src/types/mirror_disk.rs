@@ -40,7 +40,8 @@ pub(super) const TYPE: ResourceType = ResourceType {
         attribute(
             "mount_users",
             AttributeKind::Word(&["end", "wait"]),
-            "Processes that still use the mount at a stop: end terminates, then kills them; wait waits for them.",
+            "Processes that still use the mount at a stop: end terminates, then kills them; wait waits for \
+             them.",
         )
         .default(Preset::Text("end")),
         attribute("fsck", BOOLEAN, "Whether the file system is checked before it is mounted.")
@@ -48,7 +49,8 @@ pub(super) const TYPE: ResourceType = ResourceType {
         attribute(
             "network",
             STRING,
-            "The network for replication; by default the first mirror network, or else the first interconnect.",
+            "The network for replication; by default the first mirror network, or else the first \
+             interconnect.",
         ),
         attribute("port", INTEGER, "The TCP port for replication, the same for all disks.")
             .default(Preset::Number(29051))
@@ -56,7 +58,8 @@ pub(super) const TYPE: ResourceType = ResourceType {
         attribute(
             "initial_mkfs",
             AttributeKind::Word(&["true", "false", "force"]),
-            "Whether the first start creates a file system; only force overwrites one. false keeps and replicates the data.",
+            "Whether the first start creates a file system; only force overwrites one. false keeps and \
+             replicates the data.",
         )
         .default(Preset::Text("true")),
         attribute(
@@ -70,13 +73,15 @@ pub(super) const TYPE: ResourceType = ResourceType {
         attribute(
             "on_disk_failure",
             AttributeKind::Word(&["diskless", "fail"]),
-            "When the local disk fails: diskless continues on the peer's disk; fail returns I/O errors and fails over.",
+            "When the local disk fails: diskless continues on the peer's disk; fail returns I/O errors and \
+             fails over.",
         )
         .default(Preset::Text("diskless")),
         attribute(
             "peer_timeout",
             DURATION,
-            "A peer that does not acknowledge a write in this time is dropped; 0 waits as long as it is connected.",
+            "A peer that does not acknowledge a write in this time is dropped; 0 waits as long as it is \
+             connected.",
         )
         .default(Preset::Seconds(10))
         .range(0, DAY),
@@ -104,7 +109,11 @@ pub(super) const TYPE: ResourceType = ResourceType {
         )
         .range(1, 65_535),
         attribute("device", STRING, "An additional name for its device, besides /dev/tasuki/NAME."),
-        attribute("per_server", AttributeKind::Table, "Different data and management areas for individual servers."),
+        attribute(
+            "per_server",
+            AttributeKind::Table,
+            "Different data and management areas for individual servers.",
+        ),
         attribute("start_timeout", DURATION, "The timeout for opening, fsck and mount together.")
             .default(Preset::Seconds(300))
             .range(100, DAY),

@@ -43,7 +43,8 @@ pub(super) const TYPE: ResourceType = ResourceType {
         attribute(
             "only_configures",
             BOOLEAN,
-            "`start` leaves nothing running (a route, a setting); otherwise a start that hands its program to another service manager is refused.",
+            "`start` leaves nothing running (a route, a setting); otherwise a start that hands its program \
+             to another service manager is refused.",
         )
         .default(Preset::Flag(false)),
     ],

@@ -28,7 +28,9 @@ pub(super) const TYPE: ResourceType = ResourceType {
     },
     check,
     attributes: &[
-        attribute("unit", STRING, "The unit of the service, such as `mysqld.service`.").required().per_server(),
+        attribute("unit", STRING, "The unit of the service, such as `mysqld.service`.")
+            .required()
+            .per_server(),
         attribute(
             "start_timeout",
             DURATION,
@@ -39,7 +41,8 @@ pub(super) const TYPE: ResourceType = ResourceType {
         attribute(
             "stop_timeout",
             DURATION,
-            "The timeout for its stop, after which its processes are killed: at least the unit's TimeoutStopSec.",
+            "The timeout for its stop, after which its processes are killed: at least the unit's \
+             TimeoutStopSec.",
         )
         .default(Preset::Seconds(1800))
         .range(100, DAY),

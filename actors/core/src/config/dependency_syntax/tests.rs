@@ -153,12 +153,14 @@ fn what_is_wrong_is_pointed_at() {
         ),
         (
             "hard(a) exclusion(preempt_pre:e)",
-            "hard(a) [exclusion](preempt_pre:e): `exclusion`, from later versions of Oracle Clusterware, is not supported; `hard`, `weak`, `attraction`, `pullup` or `dispersion`; use `dispersion` to \
+            "hard(a) [exclusion](preempt_pre:e): `exclusion`, from later versions of Oracle Clusterware, is \
+             not supported; `hard`, `weak`, `attraction`, `pullup` or `dispersion`; use `dispersion` to \
              keep two resources on different servers",
         ),
         (
             "hard(gobal:a)",
-            "hard([gobal]:a): `gobal` is not a modifier of `hard`; `intermediate`, `global` or `type`, each at \
+            "hard([gobal]:a): `gobal` is not a modifier of `hard`; `intermediate`, `global` or `type`, each \
+             at \
              most once, then the name; did you mean `global`?",
         ),
         (
@@ -178,7 +180,8 @@ fn what_is_wrong_is_pointed_at() {
         ),
         (
             "weak:soon(a)",
-            "weak:[soon](a): `soon` is not a modifier of `weak`; `weak(` without a modifier; remove or correct it",
+            "weak:[soon](a): `soon` is not a modifier of `weak`; `weak(` without a modifier; remove or \
+             correct it",
         ),
         (
             "hard(global:global:a)",
@@ -190,7 +193,8 @@ fn what_is_wrong_is_pointed_at() {
         ),
         (
             "hard(type:global:t)",
-            "hard([type]:global:t): `type` must come last, directly before the name; modifiers, then `type:`, \
+            "hard([type]:global:t): `type` must come last, directly before the name; modifiers, then \
+             `type:`, \
              then the name of a type; put `type:` directly before the name",
         ),
         (
@@ -229,7 +233,8 @@ fn what_is_wrong_is_pointed_at() {
         ),
         (
             "hard(db#1)",
-            "hard([db#1]): `db#1` has '#' in it; a name, then `,` or `)`; correct the name, or close the bracket after it",
+            "hard([db#1]): `db#1` has '#' in it; a name, then `,` or `)`; correct the name, or close the \
+             bracket after it",
         ),
     ];
     for (text, expected) in cases {
@@ -237,7 +242,8 @@ fn what_is_wrong_is_pointed_at() {
     }
     assert_eq!(
         wrong_stop("pullup(a)"),
-        "[pullup](a): `pullup` is not a kind of stop dependency; `hard`, the only kind of stop dependency; use \
+        "[pullup](a): `pullup` is not a kind of stop dependency; `hard`, the only kind of stop dependency; \
+         use \
          `hard`, or make it a start dependency"
     );
     assert_eq!(

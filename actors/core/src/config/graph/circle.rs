@@ -1,11 +1,9 @@
-//! Circles: what waits for itself.
+//! Finds dependency cycles.
 //!
-//! A start dependency on a type is satisfied by any one of its resources, so a way back is a circle
-//! only if there is no other. So it is asked who can start at all: who waits for nobody can; who
-//! waits for those that can, can. When everything stops, each waits until *all* that rely on it have
-//! stopped, so among stop dependencies every way back is a circle: who relies on nobody is let go
-//! first, then who relies on those only. Whoever is left in either case waits in a circle, or behind
-//! one; from there each step leads to another one that is left, until a step leads back.
+//! Nodes whose dependencies are met are removed repeatedly, as in Kahn's algorithm. A start dependency on a
+//! type is met by *any* resource of that type, so a loop is a cycle only if it has no other exit. A stop
+//! dependency is met only when *all* of them have been removed. Every remaining node is in a cycle or depends
+//! on one, and following its edges leads to that cycle.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -19,7 +17,7 @@ pub(super) fn check(graph: &Graph<'_>, problems: &mut Vec<GraphProblem>) {
         while let Some(begin) = peel.gone.iter().position(|gone| !gone) {
             let circle = peel.circle(begin);
             problems.extend(report(graph, side, &circle));
-            // Told once: what waits behind it is let go with it.
+            // Remove the cycle, so that it is reported once and its dependants are not.
             for (node, _) in circle {
                 peel.let_go(node);
             }
@@ -28,7 +26,7 @@ pub(super) fn check(graph: &Graph<'_>, problems: &mut Vec<GraphProblem>) {
     }
 }
 
-/// Every node, those that others wait for to start first; circles and what is behind them last.
+/// Every node, dependencies first; cycles and their dependants come last.
 pub(super) fn order(graph: &Graph<'_>) -> Vec<usize> {
     let mut peel = Peel::new(graph, Side::Start);
     peel.all();
@@ -36,26 +34,26 @@ pub(super) fn order(graph: &Graph<'_>) -> Vec<usize> {
     peel.order.iter().copied().chain(rest).collect()
 }
 
-/// A dependency at its place in the list of its node.
+/// A dependency, with its index in the node's list.
 struct Edge {
     index: usize,
     target: usize,
-    /// An instance of the node itself counts too.
+    /// Another instance of the same node can satisfy it.
     own_counts: bool,
 }
 
-/// Takes away whoever waits for nobody, again and again.
+/// Repeatedly removes the nodes that have no unmet dependency.
 struct Peel {
     side: Side,
     edges: Vec<Vec<Edge>>,
-    /// The nodes that each target means, and those that depend on it.
+    /// For each target, the nodes that it matches, and those that depend on it.
     members: Vec<Vec<usize>>,
     dependents: Vec<Vec<usize>>,
     /// The targets of which a node is a member.
     serves: Vec<Vec<usize>>,
-    /// Members that are left of each target.
+    /// For each target, the number of members not yet removed.
     left: Vec<usize>,
-    /// Dependencies of each node that are not met.
+    /// For each node, the number of unmet dependencies.
     unmet: Vec<usize>,
     met: Vec<bool>,
     gone: Vec<bool>,
@@ -131,7 +129,7 @@ impl Peel {
                     self.one_less(dependent, target);
                 }
             } else if self.side == Side::Stop && self.left[target] == 1 {
-                // The last one that is left does not wait for itself.
+                // The last remaining member does not wait for itself.
                 let last = self.members[target].iter().copied().find(|member| !self.gone[*member]);
                 let alone = |edge: &&Edge| edge.target == target && !edge.own_counts;
                 if let Some(last) = last {
@@ -146,7 +144,7 @@ impl Peel {
         }
     }
 
-    /// A target is met: one dependency less that a node waits for.
+    /// Marks a node's dependency on a target as met.
     fn one_less(&mut self, node: usize, target: usize) {
         let Some(at) = self.edges[node].iter().position(|edge| edge.target == target) else { return };
         self.edges[node].remove(at);
@@ -156,8 +154,8 @@ impl Peel {
         }
     }
 
-    /// From one that is left to the next, until one comes again: the nodes on the way back, each with
-    /// the place of its dependency.
+    /// Follows the remaining edges until a node repeats. Returns the nodes of the cycle, each with the index
+    /// of its dependency.
     fn circle(&self, begin: usize) -> Vec<(usize, usize)> {
         let mut way: Vec<(usize, usize)> = Vec::new();
         let mut seen: BTreeMap<usize, usize> = BTreeMap::new();
@@ -177,12 +175,12 @@ impl Peel {
     }
 }
 
-/// The dependencies of a node that make it wait: their places, what they name, and whether another
-/// instance of its own can be meant.
+/// The dependencies that make a node wait: index, target, and whether another instance of the node can
+/// satisfy it.
 fn waits<'a>(graph: &'a Graph<'_>, at: usize, side: Side) -> Vec<(usize, &'a Named, bool)> {
     let node = &graph.nodes[at];
     if side == Side::Stop {
-        // Instances that are bound to servers do not meet their like elsewhere.
+        // An instance bound to a server matches its siblings only through a `global` dependency.
         let meets = |global: bool| match node.instances {
             Instances::One => false,
             Instances::Many => true,
@@ -207,7 +205,7 @@ fn report(graph: &Graph<'_>, side: Side, circle: &[(usize, usize)]) -> Option<Gr
         index: *index,
     };
     let mut path: Vec<Place> = circle.iter().map(place).collect();
-    // The same circle is told at the same place, from wherever it was found.
+    // Rotate to a canonical start, so that a cycle is always reported at the same place.
     let first = path.iter().enumerate().min_by(|(_, a), (_, b)| a.cmp(b)).map_or(0, |(at, _)| at);
     path.rotate_left(first);
     let begin = path.first().cloned()?;

@@ -1,4 +1,4 @@
-//! Who would miss something that is taken out.
+//! Finds the references that prevent a resource, type or pool from being removed.
 
 use std::{collections::BTreeSet, fmt};
 
@@ -8,18 +8,15 @@ use crate::{
     ids::{MonitorName, PoolName, ResourceName, TypeName},
 };
 
-/// What is to be taken out.
+/// The object to remove.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Subject {
-    /// A resource, in a group or outside.
     Resource(ResourceName),
-    /// A type.
     Type(TypeName),
-    /// A server pool.
     Pool(PoolName),
 }
 
-/// Who would miss it.
+/// An object that refers to the [`Subject`].
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Dependent {
     /// A group or resource that names it in a dependency, or as its type or pool.
@@ -28,7 +25,7 @@ pub enum Dependent {
     Member(ResourceName),
     /// A type that inherits from it.
     Type(TypeName),
-    /// A monitor that watches it or that it is mended by.
+    /// A monitor that has it as its target or recovery target.
     Monitor(MonitorName),
 }
 
@@ -43,7 +40,7 @@ impl fmt::Display for Dependent {
     }
 }
 
-/// Everything that names it, in order: it cannot be taken out before these.
+/// Everything that refers to `subject`, sorted.
 #[must_use]
 pub fn dependents_of(config: &ClusterConfig, subject: &Subject) -> Vec<Dependent> {
     let mut found: BTreeSet<Dependent> = BTreeSet::new();

@@ -1,4 +1,5 @@
-//! What can be wrong with a dependency as part of the whole.
+//! The errors and warnings of dependency validation. R1 is the resource that has the dependency, and R2 is
+//! the one that it names.
 
 use super::{Place, words};
 use crate::{
@@ -6,37 +7,29 @@ use crate::{
     ids::{ResourceName, ServerName, TypeName},
 };
 
-/// What is wrong, or doubtful, with a dependency.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum GraphFault {
-    /// No such resource.
     #[error("it depends on `{name}`, which does not exist")]
     NoResource {
-        /// What stands there.
         name: ResourceName,
-        /// What was probably meant.
+        /// The closest valid name.
         near: Option<ResourceName>,
-        /// It is a group, with these resources.
+        /// The members, if the name is that of a group.
         members: Option<Vec<ResourceName>>,
     },
-    /// No such type.
     #[error("it depends on type `{name}`, which does not exist")]
     NoType {
-        /// What stands there.
         name: TypeName,
-        /// What was probably meant.
+        /// The closest valid name.
         near: Option<TypeName>,
     },
     /// R1 names itself.
     #[error("it depends on `{name}`, which is part of itself")]
-    Itself {
-        /// What stands there.
-        name: ResourceName,
-    },
+    Itself { name: ResourceName },
     /// R1 waits for R2, which waits for R1.
-    #[error("these wait for each other: {}", path.iter().map(|step| step.owner.to_string()).collect::<Vec<_>>().join(" for "))]
+    #[error("dependency cycle: {}", path.iter().map(|step| step.owner.to_string()).collect::<Vec<_>>().join(" -> "))]
     Circle {
-        /// The dependencies on the way, and the first one once more.
+        /// The dependencies in the cycle, with the first repeated at the end.
         path: Vec<Place>,
     },
     /// R1 and R2 should share a server, and never can.
@@ -44,25 +37,22 @@ pub enum GraphFault {
     NeverTogether {
         /// R2.
         on: Named,
-        /// R1 never starts anywhere; otherwise its instances on some servers do not.
+        /// Whether R1 can start nowhere; otherwise only some of its instances are affected.
         every: bool,
-        /// On which servers not.
+        /// The servers on which it cannot start.
         never: Vec<ServerName>,
-        /// What keeps the two apart.
         why: String,
     },
-    /// On the same server, and not on the same server.
+    /// Both colocation and dispersion with the same target.
     #[error("`{this}` and `{other}` contradict each other")]
     Contradiction {
-        /// This one.
         this: String,
         /// An earlier one.
         other: String,
     },
-    /// The same thing twice.
-    #[error("`{this}` stands here although `{other}` does too")]
+    /// A duplicate dependency.
+    #[error("`{this}` duplicates `{other}`")]
     Twice {
-        /// This one.
         this: String,
         /// An earlier one.
         other: String,
@@ -75,12 +65,9 @@ pub enum GraphFault {
     },
     /// Warning: nothing else is of this type.
     #[error("it depends on type `{name}`, and there is no other resource of this type")]
-    NoneOfType {
-        /// The type.
-        name: TypeName,
-    },
-    /// Warning: it stops with R2 and does not start again by itself.
-    #[error("when `{on}` stops it stops too, and it does not start again by itself")]
+    NoneOfType { name: TypeName },
+    /// Warning: R1 stops with R2, and does not restart automatically.
+    #[error("when `{on}` stops it stops too, and it does not restart automatically")]
     NoReturn {
         /// R2.
         on: Named,
@@ -98,13 +85,12 @@ fn never_together(on: &Named, every: bool, never: &[ServerName], why: &str) -> S
 }
 
 impl GraphFault {
-    /// Whether the configuration can be used all the same.
     #[must_use]
     pub fn is_warning(&self) -> bool {
         matches!(self, Self::Disabled { .. } | Self::NoneOfType { .. } | Self::NoReturn { .. })
     }
 
-    /// What could stand there.
+    /// A description of the valid input.
     #[must_use]
     pub fn expected(&self) -> String {
         match self {
@@ -127,7 +113,6 @@ impl GraphFault {
         }
     }
 
-    /// What to do about it.
     #[must_use]
     pub fn remedy(&self) -> String {
         match self {
@@ -136,19 +121,19 @@ impl GraphFault {
             }
             Self::NoResource { near: Some(near), .. } => format!("did you mean `{near}`?"),
             Self::NoType { near: Some(near), .. } => format!("did you mean `{near}`?"),
-            Self::NoResource { .. } => "add that resource, or take the dependency out".to_owned(),
-            Self::NoType { .. } => "add that type, or take the dependency out".to_owned(),
-            Self::Itself { .. } => "take it out; order inside a group is said with `depends_on`".to_owned(),
-            Self::Circle { .. } => "take one of these dependencies out".to_owned(),
+            Self::NoResource { .. } => "add that resource, or remove the dependency".to_owned(),
+            Self::NoType { .. } => "add that type, or remove the dependency".to_owned(),
+            Self::Itself { .. } => "remove it; use `depends_on` for the order within a group".to_owned(),
+            Self::Circle { .. } => "remove one of these dependencies".to_owned(),
             Self::NeverTogether { every: true, .. } => {
                 "let both run on one server, or write `global:` if any server will do".to_owned()
             }
             Self::NeverTogether { .. } => {
                 "let it run on these servers too, or write `global:` if any server will do".to_owned()
             }
-            Self::Contradiction { .. } | Self::Twice { .. } => "take one of the two out".to_owned(),
+            Self::Contradiction { .. } | Self::Twice { .. } => "remove one of the two".to_owned(),
             Self::Disabled { on } => format!("enable `{on}` when it should start"),
-            Self::NoneOfType { .. } => "add a resource of this type, or take the dependency out".to_owned(),
+            Self::NoneOfType { .. } => "add a resource of this type, or remove the dependency".to_owned(),
             Self::NoReturn { on } => format!("add `pullup({on})` to its start dependencies if it should"),
         }
     }

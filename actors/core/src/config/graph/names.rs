@@ -1,4 +1,4 @@
-//! Names that people would take for one another.
+//! Finds names that are duplicates or differ only by case.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -11,22 +11,16 @@ use crate::{
     types::TYPES,
 };
 
-/// What a name is the name of.
+/// A namespace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum NameKind {
-    /// A server.
     Server,
-    /// A network.
     Network,
-    /// A group.
     Group,
-    /// A resource, in a group or outside: one name in the whole cluster.
+    /// Resource names are unique in the whole cluster.
     Resource,
-    /// A type.
     Type,
-    /// A server pool.
     Pool,
-    /// A monitor.
     Monitor,
 }
 
@@ -44,15 +38,14 @@ impl fmt::Display for NameKind {
     }
 }
 
-/// Two things of one kind whose names are the same, or the same but for capital letters.
+/// Two names in one namespace that are equal, or differ only by case.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}", self.sentence())]
 pub struct NameProblem {
-    /// Of what.
     pub kind: NameKind,
-    /// The one that comes later.
+    /// The later one.
     pub name: String,
-    /// The one that comes first.
+    /// The earlier one.
     pub other: String,
 }
 
@@ -62,12 +55,11 @@ impl NameProblem {
         if name == other {
             format!("two {kind}s are called `{name}`")
         } else {
-            format!("the names of {kind}s `{name}` and `{other}` differ only by capital letters")
+            format!("the names of {kind}s `{name}` and `{other}` differ only in case")
         }
     }
 }
 
-/// Every such pair.
 #[must_use]
 pub fn name_problems(config: &ClusterConfig) -> Vec<NameProblem> {
     let mut problems = Vec::new();
@@ -87,7 +79,7 @@ pub fn name_problems(config: &ClusterConfig) -> Vec<NameProblem> {
         .collect();
     let once: BTreeSet<&str> = resources.iter().map(|name| name.as_str()).collect();
     by_case(NameKind::Resource, once.into_iter().collect());
-    // A type of one's own may be called as one that came with a later version.
+    // A user-defined type may have the name of a built-in type that was added later.
     let built_in = TYPES.iter().filter(|of| !of.facts.by_table).map(|of| of.name);
     by_case(NameKind::Type, built_in.chain(config.types.keys().map(TypeName::as_str)).collect());
     by_case(NameKind::Pool, config.pools.keys().map(|name| name.as_str()).collect());

@@ -1,4 +1,4 @@
-//! Whether the server pools can be filled as they ask, and whether they exist.
+//! Validates server pools: their names, their references, and whether their minima can be met.
 
 use std::{cmp::Reverse, collections::BTreeSet, fmt};
 
@@ -12,57 +12,45 @@ use crate::{
     ids::{PoolName, ServerName},
 };
 
-/// Something wrong with a server pool, or with who names one.
+/// A problem with a server pool, or with a reference to one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PoolProblem {
-    /// The pool, as it is named.
     pub pool: PoolName,
-    /// Who names it, if that is what is wrong.
+    /// The holder of the reference, if that is the problem.
     pub owner: Option<Owner>,
-    /// What is wrong.
     pub fault: PoolFault,
 }
 
-/// What is wrong with a server pool.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PoolFault {
-    /// `Free` and `Generic` make themselves.
-    #[error("`{0}` is a server pool that exists by itself")]
+    /// `Free` and `Generic` are built in.
+    #[error("`{0}` is a built-in server pool")]
     Reserved(&'static str),
-    /// More at least than at most.
-    #[error("at least {min} servers and at most {max}")]
-    MinAboveMax {
-        /// `min`
-        min: u32,
-        /// `max`
-        max: u32,
-    },
-    /// No such server.
+    #[error("`min` ({min}) is greater than `max` ({max})")]
+    MinAboveMax { min: u32, max: u32 },
     #[error("no server is called `{server}`")]
     NoServer {
-        /// What stands there.
         server: ServerName,
-        /// What was probably meant.
+        /// The closest valid name.
         near: Option<ServerName>,
     },
-    /// Not even with all servers up.
+    /// The minimum cannot be met even with all servers up.
     #[error(
-        "at least {min} servers can never be in it: {got} {} left for it when all servers are up{}",
+        "its `min` of {min} can never be met: {got} {} left for it when all servers are up{}",
         is(*got),
         after(before)
     )]
     TooFew {
-        /// `min`
         min: u32,
-        /// How many there would be.
+        /// The number of servers that the pool would get.
         got: u32,
         /// The pools that are filled before it.
         before: Vec<PoolName>,
     },
-    /// Somebody names a pool that does not exist.
-    #[error("no server pool is called so")]
+    /// A reference to a pool that does not exist.
+    #[error("there is no such server pool")]
     Unknown {
-        /// What was probably meant.
+        /// The closest valid name.
         near: Option<PoolName>,
     },
 }
@@ -80,7 +68,7 @@ fn after(before: &[PoolName]) -> String {
 }
 
 impl PoolFault {
-    /// What could stand there.
+    /// A description of the valid input.
     #[must_use]
     pub fn expected(&self) -> String {
         match self {
@@ -92,17 +80,16 @@ impl PoolFault {
         }
     }
 
-    /// What to do about it.
     #[must_use]
     pub fn remedy(&self) -> String {
         match self {
             Self::Reserved(_) => "rename it".to_owned(),
             Self::MinAboveMax { .. } => "make `min` smaller or `max` greater".to_owned(),
             Self::NoServer { near: Some(near), .. } => format!("did you mean `{near}`?"),
-            Self::NoServer { near: None, .. } => "add that server, or take it out here".to_owned(),
+            Self::NoServer { near: None, .. } => "add that server, or remove it here".to_owned(),
             Self::TooFew { .. } => "make a `min` smaller, or let more servers be in it".to_owned(),
             Self::Unknown { near: Some(near) } => format!("did you mean `{near}`?"),
-            Self::Unknown { near: None } => "add that server pool, or take it out here".to_owned(),
+            Self::Unknown { near: None } => "add that server pool, or remove it here".to_owned(),
         }
     }
 }
@@ -116,7 +103,7 @@ impl fmt::Display for PoolProblem {
     }
 }
 
-/// Everything that is wrong with the server pools of a configuration.
+/// All problems with the server pools of a configuration.
 #[must_use]
 pub fn pool_problems(config: &ClusterConfig) -> Vec<PoolProblem> {
     let mut problems = Vec::new();
@@ -152,8 +139,7 @@ pub fn pool_problems(config: &ClusterConfig) -> Vec<PoolProblem> {
     problems
 }
 
-/// Whether every pool can have its least number of servers at once, when all are up: each pool in
-/// the order in which they are filled, with what those before it leave.
+/// Checks that all minima can be met at once with all servers up, in the order in which pools are filled.
 fn minima(config: &ClusterConfig, problems: &mut Vec<PoolProblem>) {
     let kept = kept_by_generic(config);
     let servers: Vec<&ServerName> =
@@ -174,7 +160,7 @@ fn minima(config: &ClusterConfig, problems: &mut Vec<PoolProblem>) {
     }
 }
 
-/// The servers that `Generic` has: those that its users name.
+/// The servers reserved for `Generic`: those listed by the groups and resources placed in it.
 fn kept_by_generic(config: &ClusterConfig) -> BTreeSet<&ServerName> {
     let generic = |pools: &[PoolName]| pools.iter().any(|pool| pool.as_str() == GENERIC);
     let groups =
@@ -183,7 +169,7 @@ fn kept_by_generic(config: &ClusterConfig) -> BTreeSet<&ServerName> {
     groups.chain(resources.flat_map(|definition| &definition.hosting_members)).collect()
 }
 
-/// Which pool holds which server.
+/// A bipartite matching of servers to pools.
 struct Matching<'a> {
     holder: Vec<Option<usize>>,
     servers: &'a [&'a ServerName],
@@ -191,7 +177,7 @@ struct Matching<'a> {
 }
 
 impl Matching<'_> {
-    /// Gives a pool one more server, if need be by letting another pool change to another server.
+    /// Gives a pool one more server along an augmenting path. Returns whether there was one.
     fn one_more(&mut self, pool: usize) -> bool {
         let mut tried = vec![false; self.servers.len()];
         self.find(pool, &mut tried)

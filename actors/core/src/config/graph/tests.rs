@@ -222,18 +222,18 @@ fn names_must_name_something() {
             "group web has=httpd,cert start=hard(cert)",
         ]),
         [
-            "start[0] group `web`: it depends on `cert`, which is part of itself; take it out; order inside a \
-             group is said with `depends_on`",
+            "start[0] group `web`: it depends on `cert`, which is part of itself; remove it; use \
+             `depends_on` for the order within a group",
             "start[0] resource `db`: it depends on `asn`, which does not exist; did you mean `asm`?",
             "start[1] resource `db`: it depends on type `exce`, which does not exist; did you mean `exec`?",
-            "start[2] resource `db`: it depends on `db`, which is part of itself; take it out; order inside a \
-             group is said with `depends_on`",
+            "start[2] resource `db`: it depends on `db`, which is part of itself; remove it; use \
+             `depends_on` for the order within a group",
             "start[3] resource `db`: it depends on `web`, which does not exist; `web` is a group: name one of \
              its resources",
             "warning: start[4] resource `db`: it depends on type `vip`, and there is no other resource of \
-             this type; add a resource of this type, or take the dependency out",
-            "stop[0] resource `db`: it depends on `nobody`, which does not exist; add that resource, or take \
-             the dependency out",
+             this type; add a resource of this type, or remove the dependency",
+            "stop[0] resource `db`: it depends on `nobody`, which does not exist; add that resource, or \
+             remove the dependency",
         ]
     );
 }
@@ -258,8 +258,8 @@ fn the_way_back_is_warned_about() {
     let warned = |lines: &[&str]| told(lines).len();
     assert_eq!(
         told(&["resource db", "resource app start=hard(db) stop=hard(db)"]),
-        ["warning: stop[0] resource `app`: when `db` stops it stops too, and it does not start again by \
-             itself; add `pullup(db)` to its start dependencies if it should"]
+        ["warning: stop[0] resource `app`: when `db` stops it stops too, and it does not restart \
+             automatically; add `pullup(db)` to its start dependencies if it should"]
     );
     assert_eq!(warned(&["resource db", "resource app start=pullup(db) stop=hard(db)"]), 0);
     assert_eq!(
@@ -274,7 +274,7 @@ fn the_way_back_is_warned_about() {
 }
 
 fn circle(names: &str) -> String {
-    format!("these wait for each other: {names}; take one of these dependencies out")
+    format!("dependency cycle: {names}; remove one of these dependencies")
 }
 
 #[test]
@@ -283,7 +283,7 @@ fn circles_are_shown_once_with_the_way() {
         told(&["resource a start=hard(b)", "resource b start=weak(c)", "resource c start=pullup(a)"]),
         [format!(
             "start[0] resource `a`: {}",
-            circle("resource `a` for resource `b` for resource `c` for resource `a`")
+            circle("resource `a` -> resource `b` -> resource `c` -> resource `a`")
         )]
     );
     // Who waits behind a circle is no part of it; the dependency that closes it is named.
@@ -293,7 +293,7 @@ fn circles_are_shown_once_with_the_way() {
             "group y has=b start=hard(a)",
             "resource behind start=hard(a)",
         ]),
-        [format!("start[1] group `x`: {}", circle("group `x` for group `y` for group `x`"))]
+        [format!("start[1] group `x`: {}", circle("group `x` -> group `y` -> group `x`"))]
     );
     assert_eq!(
         told(&[
@@ -304,7 +304,7 @@ fn circles_are_shown_once_with_the_way() {
         .into_iter()
         .filter(|line| !line.starts_with("warning"))
         .collect::<Vec<_>>(),
-        [format!("stop[1] resource `a`: {}", circle("resource `a` for resource `c` for resource `a`"))]
+        [format!("stop[1] resource `a`: {}", circle("resource `a` -> resource `c` -> resource `a`"))]
     );
 }
 
@@ -335,13 +335,13 @@ fn one_other_resource_of_the_type_opens_a_circle() {
         ["resource a start=hard(type:vip)", "resource b type=vip start=hard(a)", "type vip floating_ip"];
     assert_eq!(
         told(&closed),
-        [format!("start[0] resource `a`: {}", circle("resource `a` for resource `b` for resource `a`"))]
+        [format!("start[0] resource `a`: {}", circle("resource `a` -> resource `b` -> resource `a`"))]
     );
     assert_eq!(told(&[&closed[..], &["resource c type=vip"]].concat()), NOTHING);
     // Of two instances one can be the other's; neither starts first.
     assert_eq!(
         told(&["resource v many type=vip start=hard(type:vip)", "type vip floating_ip"]),
-        [format!("start[0] resource `v`: {}", circle("resource `v` for resource `v`"))]
+        [format!("start[0] resource `v`: {}", circle("resource `v` -> resource `v`"))]
     );
 }
 
@@ -356,7 +356,7 @@ fn when_all_stops_every_way_back_is_a_circle() {
     let errors: Vec<String> = told(&lines).into_iter().filter(|line| line.starts_with("stop")).collect();
     assert_eq!(
         errors,
-        [format!("stop[0] resource `a`: {}", circle("resource `a` for resource `b` for resource `a`"))]
+        [format!("stop[0] resource `a`: {}", circle("resource `a` -> resource `b` -> resource `a`"))]
     );
     // Bound instances do not meet their like on other servers.
     let alone = |scope: &str| {
@@ -461,11 +461,11 @@ fn contradictions_and_repetitions() {
     }
     assert_eq!(
         second("hard(a)+pullup(a)+hard(global:a)"),
-        ["start[2] resource `b`: `hard(global:a)` stands here although `hard(a)` does too"]
+        ["start[2] resource `b`: `hard(global:a)` duplicates `hard(a)`"]
     );
     let stops = told(&["resource a", "resource b start=pullup(a) stop=hard(a,global:a,shutdown:a)"]);
     assert_eq!(stops.len(), 1, "{stops:?}");
-    assert!(stops[0].starts_with("stop[1] resource `b`: `hard(global:a)` stands here"), "{stops:?}");
+    assert!(stops[0].starts_with("stop[1] resource `b`: `hard(global:a)` duplicates"), "{stops:?}");
 }
 
 #[test]
@@ -530,10 +530,10 @@ fn names_that_people_take_for_one_another() {
     assert_eq!(
         found,
         [
-            "the names of groups `web` and `Web` differ only by capital letters",
-            "the names of resources `db` and `DB` differ only by capital letters",
-            "the names of types `Exec` and `exec` differ only by capital letters",
-            "the names of server pools `gold` and `GOLD` differ only by capital letters",
+            "the names of groups `web` and `Web` differ only in case",
+            "the names of resources `db` and `DB` differ only in case",
+            "the names of types `Exec` and `exec` differ only in case",
+            "the names of server pools `gold` and `GOLD` differ only in case",
             "two resources are called `db`",
         ]
     );
@@ -556,14 +556,14 @@ fn pools_that_cannot_be() {
             "group web pools=nothing,Free,Generic",
         ]),
         [
-            "server pool `Generic`: `Generic` is a server pool that exists by itself; rename it",
-            "server pool `free`: `Free` is a server pool that exists by itself; rename it",
-            "server pool `gold`: at least 2 servers and at most 1; make `min` smaller or `max` greater",
+            "server pool `Generic`: `Generic` is a built-in server pool; rename it",
+            "server pool `free`: `Free` is a built-in server pool; rename it",
+            "server pool `gold`: `min` (2) is greater than `max` (1); make `min` smaller or `max` greater",
             "server pool `silver`: no server is called `lalla`; did you mean `lala`?",
-            "server pool `silver`: no server is called `nobody`; add that server, or take it out here",
-            "group `web`: server pool `nothing`: no server pool is called so; add that server pool, or take \
-             it out here",
-            "resource `db`: server pool `sliver`: no server pool is called so; did you mean `silver`?",
+            "server pool `silver`: no server is called `nobody`; add that server, or remove it here",
+            "group `web`: server pool `nothing`: there is no such server pool; add that server pool, or \
+             remove it here",
+            "resource `db`: server pool `sliver`: there is no such server pool; did you mean `silver`?",
         ]
     );
 }
@@ -577,12 +577,12 @@ fn minima_that_no_cluster_of_this_size_can_meet() {
     assert_eq!(too_few(&["pool a min=2", "pool b min=1"]), NOTHING);
     assert_eq!(
         too_few(&["pool a min=2", "pool b min=2 rank=9", "pool c"]),
-        ["server pool `a`: at least 2 servers can never be in it: 1 is left for it when all servers are \
+        ["server pool `a`: its `min` of 2 can never be met: 1 is left for it when all servers are \
              up, after `b`"]
     );
     assert_eq!(
         too_few(&["pool a min=2 on=kiki"]),
-        ["server pool `a`: at least 2 servers can never be in it: 1 is left for it when all servers are up"]
+        ["server pool `a`: its `min` of 2 can never be met: 1 is left for it when all servers are up"]
     );
     // The sum is right, but the lists are not; or they are, when the first one makes room.
     assert_eq!(too_few(&["pool a min=1 rank=9", "pool b min=1 on=kiki", "pool c min=1 on=lala"]), NOTHING);
@@ -591,7 +591,7 @@ fn minima_that_no_cluster_of_this_size_can_meet() {
     let kept = ["pool a min=3", "resource db on=kiki pools=Generic"];
     assert_eq!(
         too_few(&kept),
-        ["server pool `a`: at least 3 servers can never be in it: 2 are left for it when all servers are up"]
+        ["server pool `a`: its `min` of 3 can never be met: 2 are left for it when all servers are up"]
     );
 }
 

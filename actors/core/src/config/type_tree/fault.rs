@@ -1,4 +1,4 @@
-//! What can be wrong with a type, and with what a resource gives as its attributes.
+//! The errors in user-defined types and in the attributes of resources.
 
 use super::super::ValueKind;
 use crate::{
@@ -6,62 +6,55 @@ use crate::{
     types::{AttributeKind, CLUSTER, LOCAL},
 };
 
-/// What is wrong with a type that a user added.
+/// An error in a user-defined type.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{fault}")]
 pub struct TypeError {
-    /// Which type.
     pub type_name: TypeName,
-    /// Which of its attributes, if it is about one.
+    /// The attribute concerned, if any.
     pub attribute: Option<String>,
-    /// What.
     pub fault: TypeFault,
 }
 
-/// What can be wrong with a type.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TypeFault {
     /// The name of a built-in type.
     #[error("a built-in type has this name")]
     BuiltIn,
-    /// A name that differs from another only by capital letters.
-    #[error("the name differs from type `{0}` only by capital letters")]
+    /// A name that differs from another only in case.
+    #[error("the name differs from type `{0}` only in case")]
     Case(TypeName),
     /// No such base.
     #[error("no type is called `{base}`")]
     NoBase {
-        /// What stands there.
         base: TypeName,
-        /// What was probably meant.
+        /// The closest valid name.
         near: Option<TypeName>,
     },
     /// It inherits from itself.
     #[error("the type inherits from itself: {}", path.iter().map(|t| format!("`{t}`")).collect::<Vec<_>>().join(" from "))]
     Circle {
-        /// From the type back to it.
+        /// The cycle, with the type at both ends.
         path: Vec<TypeName>,
     },
-    /// Not a name for an attribute.
     #[error("`{0}` cannot be the name of an attribute")]
     AttributeName(String),
-    /// The name of something that the cluster itself says.
-    #[error("`{0}` is a word for the state of a resource")]
+    /// The name of one of a resource's state fields.
+    #[error("`{0}` is reserved for the state of a resource")]
     StateWord(String),
-    /// `name` and `type` are as they are.
+    /// `name` and `type` cannot be overridden.
     #[error("`{0}` cannot be changed by a type")]
     Fixed(String),
-    /// A built-in attribute that types of this branch do not have.
+    /// A reserved attribute of a type that is not an ancestor.
     #[error("`{name}` exists on `{on}`, from which this type does not inherit")]
     Elsewhere {
-        /// Which.
         name: String,
         /// The type that has it.
         on: TypeName,
     },
-    /// An inherited attribute that would be of another kind.
+    /// An override that changes an attribute's kind.
     #[error("`{name}` of `{by}` is {}, not {}", .inherited.expected(), .kind.expected())]
     OtherKind {
-        /// Which.
         name: String,
         /// The type that defines it.
         by: TypeName,
@@ -70,24 +63,17 @@ pub enum TypeFault {
         /// Its kind here.
         kind: ValueKind,
     },
-    /// A range on something that is no number.
-    #[error("only whole numbers and durations have a least and a greatest value")]
+    /// A range on an attribute that is not numeric.
+    #[error("only whole numbers and durations can have a range")]
     RangeOfKind,
-    /// A range in which nothing lies.
     #[error("no value lies between {} and {}", number(*.kind, .range.0), number(*.kind, .range.1))]
-    EmptyRange {
-        /// Of numbers or durations.
-        kind: ValueKind,
-        /// From, to.
-        range: (i64, i64),
-    },
-    /// A default that could not be given.
+    EmptyRange { kind: ValueKind, range: (i64, i64) },
+    /// An invalid default.
     #[error("the default {0}")]
     Default(ValueFault),
 }
 
 impl TypeFault {
-    /// What to do about it.
     #[must_use]
     pub fn remedy(&self) -> String {
         match self {
@@ -98,33 +84,30 @@ impl TypeFault {
             }
             Self::Circle { .. } => format!("have one of them inherit from `{LOCAL}` or `{CLUSTER}`"),
             Self::AttributeName(_) => {
-                "use small letters, digits and `_`, with a letter at the beginning".to_owned()
+                "use lower-case letters, digits and `_`, beginning with a letter".to_owned()
             }
-            Self::Fixed(_) => "take it out of the type".to_owned(),
+            Self::Fixed(_) => "remove it from the type".to_owned(),
             Self::Elsewhere { on, .. } => {
-                format!("take it out, or have the type inherit from `{on}`")
+                format!("remove it, or have the type inherit from `{on}`")
             }
             Self::OtherKind { .. } => {
                 "keep the kind that it has, or give the new attribute another name".to_owned()
             }
-            Self::RangeOfKind => "take `min` and `max` out".to_owned(),
+            Self::RangeOfKind => "remove `min` and `max`".to_owned(),
             Self::EmptyRange { .. } => "make `min` the smaller one".to_owned(),
             Self::Default(_) => "give another default, or none".to_owned(),
         }
     }
 }
 
-/// What is wrong with what a resource gives as an attribute.
+/// An error in a resource's attribute.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{fault}")]
 pub struct AttributeError {
-    /// Which attribute.
     pub name: String,
-    /// What.
     pub fault: AttributeFault,
 }
 
-/// What can be wrong with an attribute of a resource.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AttributeFault {
     /// No type has it.
@@ -132,9 +115,8 @@ pub enum AttributeFault {
     Unknown {
         /// The resource's type.
         type_name: TypeName,
-        /// What stands there.
         name: String,
-        /// What was probably meant.
+        /// The closest valid name.
         near: Option<String>,
     },
     /// Another type has it.
@@ -142,29 +124,19 @@ pub enum AttributeFault {
     Elsewhere {
         /// The resource's type.
         type_name: TypeName,
-        /// Which.
         name: String,
         /// The type that has it.
         on: TypeName,
         /// The resource's type is, or inherits from, `local_resource`.
         local: bool,
     },
-    /// A value that cannot be.
     #[error("`{name}` {fault}")]
-    Value {
-        /// Which.
-        name: String,
-        /// What is wrong with its value.
-        fault: ValueFault,
-    },
-    /// Nothing where something must be.
+    Value { name: String, fault: ValueFault },
     #[error("`{name}` is missing: type `{by}` requires it")]
     Required {
-        /// Which.
         name: String,
         /// The type that defines it.
         by: TypeName,
-        /// What could be given.
         kind: AttributeKind,
     },
 }
@@ -180,7 +152,7 @@ fn why(type_name: &TypeName, local: &bool) -> String {
 }
 
 impl AttributeFault {
-    /// What could stand there.
+    /// A description of the valid input.
     #[must_use]
     pub fn expected(&self) -> String {
         match self {
@@ -191,57 +163,45 @@ impl AttributeFault {
         }
     }
 
-    /// What to do about it.
     #[must_use]
     pub fn remedy(&self) -> String {
         match self {
             Self::Unknown { near: Some(near), .. } => format!("did you mean `{near}`?"),
             Self::Unknown { near: None, type_name, .. } => {
-                format!("take it out, or add it to type `{type_name}`")
+                format!("remove it, or add it to type `{type_name}`")
             }
-            Self::Elsewhere { on, .. } => format!("take it out, or use a type that inherits from `{on}`"),
+            Self::Elsewhere { on, .. } => format!("remove it, or use a type that inherits from `{on}`"),
             Self::Value { .. } => "correct the value".to_owned(),
             Self::Required { name, .. } => format!("give `{name}`"),
         }
     }
 }
 
-/// What is wrong with a value.
+/// An invalid value.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ValueFault {
-    /// Of another kind.
     #[error("is {}, not {}", .found.expected(), .kind.expected())]
     Kind {
-        /// What it should be.
+        /// The expected kind.
         kind: AttributeKind,
-        /// What it is.
         found: ValueKind,
     },
-    /// None of the words.
+    /// Not one of the allowed words.
     #[error("is `{found}`")]
     Word {
-        /// What it should be.
+        /// The expected kind.
         kind: AttributeKind,
-        /// What it is.
         found: String,
     },
-    /// Too small or too big.
     #[error("is {}", number(*.kind, *.found))]
-    Range {
-        /// A number or a duration.
-        kind: ValueKind,
-        /// From, to.
-        range: (i64, i64),
-        /// What it is.
-        found: i64,
-    },
-    /// Not dependencies.
+    Range { kind: ValueKind, range: (i64, i64), found: i64 },
+    /// A syntax error in dependencies.
     #[error("cannot be read: {0}")]
     Dependencies(String),
 }
 
 impl ValueFault {
-    /// What could stand there.
+    /// A description of the valid input.
     #[must_use]
     pub fn expected(&self) -> String {
         match self {
@@ -256,7 +216,7 @@ impl ValueFault {
     }
 }
 
-/// A number, or a span of time with the biggest unit that fits.
+/// Formats a number, or a duration in the largest unit that divides it.
 fn number(kind: ValueKind, value: i64) -> String {
     if kind != ValueKind::Duration {
         return value.to_string();

@@ -103,8 +103,8 @@ fn wrong_types_are_told_all_at_once() {
             ("lost", "nowhere"),
         ])),
         [
-            "EXEC: the name differs from type `exec` only by capital letters; choose another name",
-            "db: the name differs from type `Db` only by capital letters; choose another name",
+            "EXEC: the name differs from type `exec` only in case; choose another name",
+            "db: the name differs from type `Db` only in case; choose another name",
             "exec: a built-in type has this name; choose another name",
             "a: the type inherits from itself: `a` from `b` from `c` from `a`; have one of them inherit from \
              `local_resource` or `cluster_resource`",
@@ -160,27 +160,27 @@ fn wrong_attributes_of_types() {
     assert_eq!(
         faults(&types),
         [
-            "db.Port: `Port` cannot be the name of an attribute; use small letters, digits and `_`, with a \
-             letter at the beginning",
-            "db.address: `address` exists on `floating_ip`, from which this type does not inherit; take it \
-             out, or have the type inherit from `floating_ip`",
+            "db.Port: `Port` cannot be the name of an attribute; use lower-case letters, digits and `_`, \
+             beginning with a letter",
+            "db.address: `address` exists on `floating_ip`, from which this type does not inherit; remove \
+             it, or have the type inherit from `floating_ip`",
             "db.failure_threshold: the default is 21; give another default, or none",
             "db.load: `load` of `resource` is a whole number, not text; keep the kind that it has, or give \
              the new attribute another name",
-            "db.name: `name` cannot be changed by a type; take it out of the type",
+            "db.name: `name` cannot be changed by a type; remove it from the type",
             "db.placement: the default is `best`; give another default, or none",
             "db.port: the default is text, not a whole number; give another default, or none",
             "db.size: no value lies between 9ms and 2ms; make `min` the smaller one",
-            "db.start_dependencies: the default cannot be read: `hrad` is no kind of start dependency; give \
+            "db.start_dependencies: the default cannot be read: `hrad` is not a kind of start dependency; \
+             give \
              another default, or none",
-            "db.target: `target` is a word for the state of a resource; choose another name",
+            "db.target: `target` is reserved for the state of a resource; choose another name",
             "db.wide: the default is 70000; give another default, or none",
-            "db.zone: only whole numbers and durations have a least and a greatest value; take `min` and \
-             `max` out",
-            "ip.start: `start` exists on `exec`, from which this type does not inherit; take it out, or have \
+            "db.zone: only whole numbers and durations can have a range; remove `min` and `max`",
+            "ip.start: `start` exists on `exec`, from which this type does not inherit; remove it, or have \
              the type inherit from `exec`",
             "loc.placement: `placement` exists on `cluster_resource`, from which this type does not inherit; \
-             take it out, or have the type inherit from `cluster_resource`",
+             remove it, or have the type inherit from `cluster_resource`",
             "sub.ok: `ok` of `db` is text, not a whole number; keep the kind that it has, or give the new \
              attribute another name",
         ]
@@ -279,7 +279,7 @@ fn only_what_is_placed_has_a_placement() {
         "`placement` exists on `cluster_resource`, not on `asm`: a resource of type `asm` has one instance on \
          every server, so there is nothing to place"
     );
-    assert_eq!(error.fault.remedy(), "take it out, or use a type that inherits from `cluster_resource`");
+    assert_eq!(error.fault.remedy(), "remove it, or use a type that inherits from `cluster_resource`");
     let error = tree.check_value(&"floating_ip".into(), "stop", &Value::String("x".into())).unwrap_err();
     assert_eq!(error.to_string(), "`stop` exists on `exec`, not on `floating_ip`");
 }
@@ -328,7 +328,7 @@ fn values_are_checked_and_defaults_filled_in() {
         [
             "`auto_start` is `often`; `always`, `restore` or `never`; correct the value",
             "`cardinality` is `many`; a whole number or `uniform`; correct the value",
-            "type `database` has no attribute `colour`; an attribute of type `database`; take it out, or add \
+            "type `database` has no attribute `colour`; an attribute of type `database`; remove it, or add \
              it to type `database`",
             "`grace` is 90s; 0s to 1m; correct the value",
             "`load` is text, not a whole number; a whole number; correct the value",

@@ -43,7 +43,6 @@ pub enum Event {
     Missing(ResourceName, Option<String>),
     /// A monitor whose recovery target is here reports a failure. Repeated while the failure lasts.
     Found {
-        /// Which monitor.
         monitor: MonitorName,
         /// The resources to recover. The failure is attributed to the first.
         resources: Vec<ResourceName>,
@@ -56,7 +55,6 @@ pub enum Event {
     },
     /// A monitor's failure has cleared.
     Mended {
-        /// Which monitor.
         monitor: MonitorName,
     },
     /// An operator has reset the failure counters.
@@ -91,16 +89,13 @@ pub enum Action {
     CountRetry(ResourceName, FailureKind),
     /// Count a restart that a monitor asked for.
     CountRestart {
-        /// Which monitor.
         monitor: MonitorName,
         /// The resource that the failure is attributed to.
         resource: ResourceName,
     },
     /// Reset the counters of this resource and of these monitors.
     Steady {
-        /// Which resource.
         resource: ResourceName,
-        /// Which monitors.
         monitors: Vec<MonitorName>,
     },
     /// The back-off after the last escalation step is over: restart the escalation, so that every server is

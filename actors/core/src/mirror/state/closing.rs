@@ -1,4 +1,4 @@
-//! The way back: device away, peers let go, closed.
+//! Demotion: removes the device, disconnects the peers and closes the volume.
 
 use super::{
     Action, Mirror, NotPromoted,
@@ -7,16 +7,16 @@ use super::{
 };
 use crate::registry::mirror::VolumeCommand;
 
-/// A tenure ends.
+/// The progress of closing.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Ends {
-    /// Why it was not promoted.
+    /// Why the promotion failed, if it did.
     pub why: Option<NotPromoted>,
-    /// `Demoted` has to be said.
+    /// `Demoted` has to be emitted.
     demoted: bool,
-    /// The peers were let go, and "closed" was proposed.
+    /// The peers were disconnected, and `Close` was proposed.
     pub closing: bool,
-    /// Something was said of that.
+    /// That proposal has an outcome.
     pub closed: bool,
 }
 
@@ -34,8 +34,7 @@ impl Mirror {
         }
     }
 
-    /// Takes the next step of the way back. Until the device is away, writes may still wait for what is
-    /// committed.
+    /// Takes the next step of closing. Until the device is removed, writes may still be waiting for a commit.
     pub(super) fn close(&mut self, todo: &mut Vec<Action>) {
         let Some(tenure) = &mut self.tenure else { return };
         let Some(ends) = &mut tenure.ends else { return };
@@ -49,7 +48,7 @@ impl Mirror {
             Device::None => {}
         }
         if !ends.closing && !ends.closed {
-            // What was asked before comes first, unless nobody knows what became of it.
+            // Wait for an earlier proposal, unless it was refused or its outcome is unknown.
             if self.asked.as_ref().is_some_and(|asked: &Asked| asked.answer == Answer::None) {
                 return;
             }

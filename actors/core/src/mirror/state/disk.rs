@@ -1,4 +1,4 @@
-//! The own disk fails under a primary: losing it is losing a copy (R27).
+//! Handles the failure of the primary's local disk, which counts as the loss of a replica (R27).
 
 use super::{Action, Mirror, NotPromoted, Note, PeerMode};
 use crate::{
@@ -9,14 +9,14 @@ use crate::{
     },
 };
 
-/// The own disk.
+/// The state of the local disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum OwnDisk {
     Works,
     Failed {
         why: String,
     },
-    /// Reads and writes go through this peer, which records what the own copy lacks.
+    /// I/O goes through this peer, which records the extents that the local replica lacks.
     Through(ServerName),
 }
 
@@ -40,11 +40,11 @@ impl Mirror {
         if let Some(tenure) = self.tenure.as_mut().filter(|tenure| !tenure.promoted) {
             tenure.end(NotPromoted::NoDisk(volume, why));
         }
-        // What was being stored is only remembered from here on.
+        // A generation that was being stored is now kept in memory only.
         self.copy_stored();
     }
 
-    /// The peer through which it goes on: good, in step, and of the newest generation.
+    /// A peer that can serve I/O in place of the local disk: good, in sync and required.
     pub(super) fn stand_in(&self) -> Option<ServerName> {
         let fits = |name: &&ServerName| {
             let peer = self.peers.get(*name);
@@ -54,7 +54,7 @@ impl Mirror {
         self.peers.keys().find(fits).cloned()
     }
 
-    /// Once the loss of the own disk is committed it goes on through a peer, or it fails.
+    /// Once the loss of the local disk is committed, continues diskless through a peer, or fails I/O.
     pub(super) fn mind_disk(&mut self, todo: &mut Vec<Action>) {
         if !self.disk.is_failed() || self.asked.is_some() || !self.is_stepped() {
             return;
@@ -64,7 +64,7 @@ impl Mirror {
             .as_ref()
             .is_some_and(|(facts, _)| facts.good.iter().any(|server| *server != self.rules.me));
         if self.is_good(&self.rules.me) && others && !lapse::is(Lapse::OwnDiskKeptGood) {
-            return; // it is committed out first
+            return; // first commit it as outdated
         }
         let goes_on = |peer: &ServerName| self.peers.get(peer).is_some_and(|peer| !peer.is_lost());
         if let OwnDisk::Through(peer) = &self.disk
@@ -88,7 +88,7 @@ impl Mirror {
         }
     }
 
-    /// A good peer in step is being told of the newest generation.
+    /// Whether a good, in-sync peer is being sent the latest generation.
     fn is_about_to_be_told(&self) -> bool {
         let being = |(name, peer): (&ServerName, &super::Peer)| {
             self.is_good(name) && peer.is_in_step() && peer.setting == Some(PeerMode::Required)
@@ -96,14 +96,17 @@ impl Mirror {
         self.peers.iter().any(being)
     }
 
-    /// There is nothing to read from: what is in flight fails, and the group moves (R34).
+    /// Fails all I/O, because no replica is usable. The group then fails over (R34).
     pub(super) fn fail_io(&mut self, todo: &mut Vec<Action>) {
         let volume = self.rules.volume.clone();
         if let Some(tenure) = self.tenure.as_mut().filter(|tenure| !tenure.failing) {
             tenure.failing = true;
             todo.push(Action::FailIo);
             if !tenure.promoted {
-                tenure.end(NotPromoted::NoDisk(volume, "it failed while it was opened".to_owned()));
+                tenure.end(NotPromoted::NoDisk(
+                    volume,
+                    "it failed while the volume was being opened".to_owned(),
+                ));
             }
         }
     }

@@ -1,4 +1,4 @@
-//! Opening a volume: its facts, its epoch, and when its device may come up.
+//! Promotion: registers the volume, commits and stores a new epoch, and decides when the device may come up.
 
 use std::collections::BTreeSet;
 
@@ -12,28 +12,28 @@ use crate::{
     registry::mirror::{Volume, VolumeCommand},
 };
 
-/// From `Promote` until everything is put away again.
+/// One term as primary, from `Promote` until the volume is closed.
 #[derive(Clone, Debug)]
 pub(super) struct Tenure {
     pub group_epoch: Epoch,
-    /// The registry, as applied here, has shown this ownership.
+    /// The local registry has shown this ownership.
     pub owned: bool,
     /// The epoch of the volume that was proposed last.
     pub wants: Option<Epoch>,
     /// The epoch under which it is open.
     pub epoch: Option<Epoch>,
     pub stored: Stored,
-    /// The peers have had their time to answer.
+    /// The timeout for peers to connect has expired.
     pub waited: bool,
     pub device: Device,
-    /// `Promoted` was said.
+    /// `Promoted` was emitted.
     pub promoted: bool,
-    /// Its I/O fails: nothing more is decided but the way back.
+    /// I/O is failing, and only closing remains.
     pub failing: bool,
     pub ends: Option<Ends>,
 }
 
-/// Whether the epoch is kept durably.
+/// Whether the epoch is stored durably.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stored {
     No,
@@ -41,7 +41,7 @@ pub(super) enum Stored {
     Yes,
 }
 
-/// How the device is.
+/// The state of the block device.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Device {
     None,
@@ -66,7 +66,7 @@ impl Tenure {
         }
     }
 
-    /// It ends, for this reason unless there is one already.
+    /// Begins closing. The first reason is kept.
     pub fn end(&mut self, why: NotPromoted) {
         self.ends.get_or_insert_with(Ends::default).why.get_or_insert(why);
     }
@@ -88,7 +88,7 @@ impl Mirror {
         }
     }
 
-    /// The group's ownership, or the volume's epoch, may have gone on without this server.
+    /// Fails I/O if the group's ownership or the volume's epoch has passed to another server.
     pub(super) fn check_ownership(&mut self, todo: &mut Vec<Action>) {
         let Some(tenure) = &mut self.tenure else { return };
         let me = &self.rules.me;
@@ -97,7 +97,7 @@ impl Mirror {
                 tenure.owned = true;
                 true
             }
-            // This server may be told to open before the registry shows here that it may.
+            // `Promote` may arrive before the local registry shows the ownership.
             Some((_, epoch)) => *epoch < tenure.group_epoch && !tenure.owned,
             None => !tenure.owned,
         };
@@ -116,7 +116,7 @@ impl Mirror {
         }
     }
 
-    /// Takes the next step until the epoch is committed and kept.
+    /// Takes the next step until the epoch is committed and stored.
     pub(super) fn open(&mut self, todo: &mut Vec<Action>) {
         let Some(tenure) = &mut self.tenure else { return };
         if tenure.epoch.is_none()
@@ -155,7 +155,7 @@ impl Mirror {
         }
     }
 
-    /// The next command towards the epoch; `None`: the own copy takes its generation first.
+    /// The next command towards a new epoch; `None` if the local replica must first store its generation.
     fn first_step(&self) -> Result<Option<VolumeCommand>, NotPromoted> {
         let name = || self.rules.volume.clone();
         let me = &self.rules.me;
@@ -191,7 +191,7 @@ impl Mirror {
         Ok(Some(VolumeCommand::Open { server: me.clone(), group_epoch, epoch: facts.epoch.next(), without }))
     }
 
-    /// T2, C20: whether the own copy may be the one.
+    /// Whether the local replica may become primary.
     fn may_open(&self, facts: &Volume) -> Result<(), NotPromoted> {
         let name = || self.rules.volume.clone();
         let (Some(own), me) = (&self.own, &self.rules.me) else { return Ok(()) };
@@ -207,12 +207,12 @@ impl Mirror {
         }
         let forced = facts.forced.as_ref();
         if forced.is_some_and(|forced| forced.server == *me && forced.generation == facts.generation) {
-            return Ok(()); // an operator's word
+            return Ok(()); // forced by an operator
         }
         if own.disk == DiskState::Inconsistent && !lapse::is(Lapse::AnyCopy) {
             return Err(NotPromoted::Inconsistent(name()));
         }
-        // A good copy hears of each generation before the next one begins.
+        // A good replica stores each generation before the next begins.
         let own = own.history.generation();
         if own.next() < facts.generation && !lapse::is(Lapse::AnyCopy) {
             return Err(NotPromoted::Older { volume: name(), own, known: facts.generation });
@@ -220,7 +220,7 @@ impl Mirror {
         Ok(())
     }
 
-    /// R31: nothing of an older epoch is accepted here any more; now the peers are called.
+    /// The epoch is durable, so older ones are refused here (R31). Connects to the peers.
     pub(super) fn epoch_stored(&mut self, todo: &mut Vec<Action>) {
         let Some(tenure) = self.tenure.as_mut().filter(|tenure| tenure.stored == Stored::Asked) else {
             return;
@@ -238,7 +238,7 @@ impl Mirror {
         todo.push(Action::Wake(Wake::Meet));
     }
 
-    /// The epoch is kept, and there is or may soon be a device.
+    /// Whether the epoch is stored, and the device is up or may come up.
     pub(super) fn is_serving(&self) -> bool {
         self.tenure.as_ref().is_some_and(|tenure| {
             let goes_on = tenure.ends.is_none() || tenure.device != Device::None;
@@ -246,7 +246,8 @@ impl Mirror {
         })
     }
 
-    /// The device comes up when every copy that may be good is in step, or was committed out (R28).
+    /// Brings the device up once every replica that may be good is in sync, or is committed as outdated
+    /// (R28).
     pub(super) fn attach(&mut self, todo: &mut Vec<Action>) {
         let ready = self.asked.is_none() && self.is_stepped() && self.disk == OwnDisk::Works;
         let known: BTreeSet<&ServerName> = self.peers.keys().collect();

@@ -1,4 +1,4 @@
-//! Each peer of a primary: met, in step, copied to, lost.
+//! The primary's state for each peer: connected, in sync, resyncing or lost.
 
 use super::{Action, Mirror, Note, OwnDisk, PeerMode, Wake, Wish, opening::Tenure};
 use crate::{
@@ -9,24 +9,23 @@ use crate::{
     },
 };
 
-/// One peer.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Peer {
     pub stream: Stream,
-    /// How writes treat it; `None`: not known, as after the loss of a stream in the middle of a change.
+    /// The mode in effect; `None` if unknown, as when the stream was lost during a change.
     pub mode: Option<PeerMode>,
-    /// How they are asked to.
+    /// The mode requested and not yet confirmed.
     pub setting: Option<PeerMode>,
-    /// `SetPeer` has taken effect since the stream was met.
+    /// `SetPeer` has taken effect since the handshake.
     carries: bool,
-    /// The last generation that it keeps.
+    /// The latest generation that it has stored.
     pub generation: Generation,
     resync: Resync,
-    /// An operator asked for a resync: all of it, and also over data that this copy lacks.
+    /// An operator's request for a resync.
     rebuild: Option<Rebuild>,
-    /// An operator ended its resync: it begins again only by a word.
+    /// An operator cancelled its resync, and only an operator restarts it.
     cancelled: bool,
-    /// What it refused with last.
+    /// Its last refusal.
     refused: Option<Unwelcome>,
 }
 
@@ -36,25 +35,25 @@ struct Rebuild {
     discard: bool,
 }
 
-/// The stream to a peer.
+/// The state of the connection to a peer.
 #[derive(Clone, Debug, Default)]
 pub(super) enum Stream {
-    /// It is being called.
+    /// Connecting.
     #[default]
     Calling,
-    /// It is not called, because it was too slow.
+    /// Disconnected for a while, because it was too slow.
     Resting,
-    /// It is not called: its data and this copy's went apart. An operator decides.
+    /// Disconnected because of split brain, until an operator decides.
     Apart,
-    /// It has answered; what follows is not decided yet.
+    /// The handshake is done, and not evaluated yet.
     Met(Box<Welcome>, u64),
-    /// It is equal.
+    /// In sync.
     InStep,
-    /// It lacks something.
+    /// It needs a resync.
     Behind { full: bool, save: bool },
 }
 
-/// How far a resync is.
+/// The progress of a resync.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Resync {
     #[default]
@@ -64,7 +63,7 @@ enum Resync {
 }
 
 impl Peer {
-    /// Writes are treated so, on the stream that stands.
+    /// Whether `mode` is in effect on the current stream.
     pub fn is_set(&self, mode: PeerMode) -> bool {
         self.setting.is_none() && self.mode == Some(mode) && self.carries
     }
@@ -77,18 +76,18 @@ impl Peer {
         matches!(self.stream, Stream::Calling | Stream::Resting | Stream::Apart)
     }
 
-    /// It is to be copied to, and that is not done.
+    /// Whether it needs a resync that has not finished.
     pub fn is_behind(&self) -> bool {
         matches!(self.stream, Stream::Behind { .. }) && self.resync != Resync::Done
     }
 
-    /// A resync is done, and every write waits for it.
+    /// Whether its resync has finished and every write waits for it.
     pub fn is_back(&self) -> bool {
         let done = matches!(self.stream, Stream::Behind { .. }) && self.resync == Resync::Done;
         done && (self.is_set(PeerMode::Required) || lapse::is(Lapse::NotYetRequired))
     }
 
-    /// For the table of what is done in each situation.
+    /// The state's name in the generated table of transitions.
     #[cfg(test)]
     pub fn situation(&self) -> String {
         let stream = match (&self.stream, self.resync) {
@@ -112,7 +111,7 @@ impl Peer {
         todo.push(Action::SetPeer { peer: name.clone(), mode });
     }
 
-    /// The stream is gone.
+    /// Resets the state of a lost stream.
     fn lose(&mut self) {
         (self.carries, self.resync) = (false, Resync::No);
         if self.setting.take().is_some() {
@@ -171,7 +170,7 @@ impl Mirror {
         }
     }
 
-    /// It does not answer for longer than the policy allows: it is let go, and called again later.
+    /// Disconnects a peer that has exceeded `peer_timeout`, and reconnects later.
     pub(super) fn slow(&mut self, name: &ServerName, todo: &mut Vec<Action>) {
         self.lost(name, todo);
         let Some(peer) = self.peers.get_mut(name).filter(|peer| matches!(peer.stream, Stream::Calling))
@@ -194,7 +193,7 @@ impl Mirror {
         }
     }
 
-    /// The servers with copies may be others than before.
+    /// Adds and removes peers to match the configuration.
     pub(super) fn follow_rules(&mut self, todo: &mut Vec<Action>) {
         let Some(epoch) = self.epoch() else { return };
         let rules = &self.rules;
@@ -214,7 +213,7 @@ impl Mirror {
         }
     }
 
-    /// A peer that was not met, and that stays good all the same. Only when the rule is taken out.
+    /// For mutation tests only: whether an unreachable peer wrongly stays good.
     pub(super) fn is_left_good(&self, name: &ServerName, peer: &Peer) -> bool {
         let waited = self.tenure.as_ref().is_some_and(|tenure| tenure.waited);
         let never_met = peer.is_lost() && peer.generation == Generation(0);
@@ -231,8 +230,8 @@ impl Mirror {
         self.peers.insert(name.clone(), peer);
     }
 
-    /// What a meeting leads to is decided when no proposal is under way and the own copy is of the
-    /// newest generation: both may change it.
+    /// Evaluates a handshake. Waits until no proposal is in flight and the local replica has the latest
+    /// generation, because both can change the result.
     fn look_at(&mut self, name: &ServerName, peer: &mut Peer, todo: &mut Vec<Action>) {
         let Stream::Met(welcome, differing) = &peer.stream else { return };
         let ready = self.asked.is_none() && self.is_stepped() && !self.claimed.contains_key(name);
@@ -276,7 +275,7 @@ impl Mirror {
                     peer.set(name, PeerMode::Required, own, todo);
                 }
             }
-            // It was put out by an entry that nobody waited for any more.
+            // A late commit has marked it outdated.
             Stream::InStep => peer.stream = Stream::Behind { full: false, save: false },
             Stream::Behind { .. } if self.is_good(name) && peer.resync == Resync::Done => {
                 peer.stream = Stream::InStep;
@@ -303,8 +302,8 @@ impl Mirror {
         }
     }
 
-    /// The own copy and every other one in step keep the newest generation: writes that `except` lacks
-    /// may be answered.
+    /// Whether the local replica and all other in-sync ones have stored the latest generation, so that writes
+    /// may complete without `except`.
     fn is_told(&self, except: &ServerName) -> bool {
         let told = |(name, peer): (&ServerName, &Peer)| {
             name == except

@@ -1,4 +1,4 @@
-//! What is committed, one proposal at a time, and what counts until its outcome is known.
+//! Proposes volume commands one at a time, and tracks them until their outcome is known.
 
 use std::collections::BTreeSet;
 
@@ -9,21 +9,21 @@ use crate::{
     registry::mirror::VolumeCommand,
 };
 
-/// A proposal under way.
+/// A proposal in flight.
 #[derive(Clone, Debug)]
 pub(super) struct Asked {
     pub command: VolumeCommand,
-    /// The revision of the facts that it was decided on.
+    /// The volume revision that it read.
     read: Revision,
     pub answer: Answer,
 }
 
-/// What was said of it.
+/// The reported outcome of a proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Answer {
-    /// Nothing, or that it was accepted: the registry will show it here.
+    /// Pending, or accepted and not yet visible in the local registry.
     None,
-    /// It was refused, or nobody knows. It is thought over in a moment.
+    /// Refused or indeterminate. It is reconsidered after a delay.
     Again,
 }
 
@@ -39,7 +39,7 @@ impl Mirror {
         if matches!(command, VolumeCommand::Close { .. })
             && let Some(ends) = self.tenure.as_mut().and_then(|tenure| tenure.ends.as_mut())
         {
-            ends.closed = true; // or not: whoever opens it next takes it for a crash
+            ends.closed = true; // if it was not applied, the next primary assumes a crash
             self.asked = None;
             return;
         }
@@ -49,8 +49,7 @@ impl Mirror {
         }
     }
 
-    /// Facts that are newer than those that a proposal was decided on have it in them, or it is refused
-    /// whenever it comes (R25).
+    /// Settles proposals that read an older revision: each has been applied, or will be refused (R25).
     pub(super) fn settle(&mut self) {
         let known = self.revision();
         let _settled = self.asked.take_if(|asked| asked.read < known);
@@ -60,8 +59,8 @@ impl Mirror {
         }
     }
 
-    /// Commits out what is lost, has to be copied to, or has failed: before anything is answered
-    /// without it, and before the first block is copied (R26, R27, R28, R30).
+    /// Commits lost, stale and failed replicas as outdated. That precedes any write completed without them,
+    /// and the first block of a resync (R26, R27, R28, R30).
     pub(super) fn put_out(&mut self, todo: &mut Vec<Action>) {
         let ready = self.asked.is_none() && self.is_stepped();
         let Some((facts, _)) = self.facts.as_ref().filter(|_| ready) else { return };
@@ -74,32 +73,32 @@ impl Mirror {
         }
         let leaves = |going: &BTreeSet<ServerName>| facts.good.difference(going).next().is_some();
         if !leaves(&going) && going.contains(&me) {
-            going = BTreeSet::from([me.clone()]); // what cannot be reached now has it all
+            going = BTreeSet::from([me.clone()]); // the unreachable replicas have all the data
         }
         if going.is_empty() || !leaves(&going) && !lapse::is(Lapse::NoneGood) {
-            return; // `mind_disk` sees to what then cannot go on
+            return; // `mind_disk` fails I/O if no replica is usable
         }
         self.propose(VolumeCommand::Outdate { server: me, epoch, copies: going }, todo);
     }
 
-    /// Whether a peer that may be good must be committed out.
+    /// Whether a peer that may be good must be committed as outdated.
     fn goes(&self, name: &ServerName) -> bool {
         let waited = self.tenure.as_ref().is_some_and(|tenure| tenure.waited || tenure.promoted);
-        let Some(peer) = self.peers.get(name) else { return true }; // it is configured no more
+        let Some(peer) = self.peers.get(name) else { return true }; // no longer configured
         if self.is_left_good(name, peer) {
             return false;
         }
         match &peer.stream {
             Stream::Calling => waited,
             Stream::Resting | Stream::Apart => true,
-            // It was away in between, and nobody knows whether it was taken back.
+            // It reconnected while the outcome of its "UpToDate" proposal was unknown.
             Stream::Met(..) => self.claimed.contains_key(name),
             Stream::InStep => false,
             Stream::Behind { .. } => peer.is_behind() && !lapse::is(Lapse::TargetStaysGood),
         }
     }
 
-    /// Takes a copy back that has been brought up to date. From here on it counts as good (R26).
+    /// Proposes a resynced replica as up to date. It counts as good from this point (R26).
     pub(super) fn take_back(&mut self, todo: &mut Vec<Action>) {
         let ends = self.tenure.as_ref().is_some_and(|tenure| tenure.ends.is_some());
         if self.asked.is_some() || !self.is_stepped() || ends || self.disk.is_failed() {
@@ -113,7 +112,7 @@ impl Mirror {
         self.propose(VolumeCommand::UpToDate { server, epoch, copy }, todo);
     }
 
-    /// The volume has grown.
+    /// Commits a larger size after the volume has grown.
     pub(super) fn grow(&mut self, todo: &mut Vec<Action>) {
         let is_there = self.tenure.as_ref().is_some_and(|tenure| tenure.device == Device::There);
         let (Some(own), Some((facts, _)), Some(epoch)) = (&self.own, &self.facts, self.epoch()) else {

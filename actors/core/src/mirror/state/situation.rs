@@ -1,4 +1,4 @@
-//! In which situation a machine is, in words: for the table of what it does in each.
+//! Names the machine's states for the generated table of transitions.
 
 use super::{
     Mirror, OwnDisk,
@@ -7,7 +7,7 @@ use super::{
 };
 
 impl Mirror {
-    /// Of the volume first, then of each peer.
+    /// The volume's state, then each peer's.
     pub fn situation(&self) -> Vec<String> {
         let peers = self.peers.values().map(Peer::situation);
         std::iter::once(self.own_situation().to_owned()).chain(peers).collect()

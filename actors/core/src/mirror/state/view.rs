@@ -1,4 +1,4 @@
-//! What people are shown of the machine.
+//! Queries of the state machine for status views.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,7 @@ use super::{Mirror, peers::Stream};
 use crate::ids::ServerName;
 
 impl Mirror {
-    /// The peers that are not called, because each side has data that the other lacks.
+    /// The peers that are disconnected because of split brain.
     #[must_use]
     pub fn apart(&self) -> BTreeSet<ServerName> {
         let apart = self.peers.iter().filter(|(_, peer)| matches!(peer.stream, Stream::Apart));

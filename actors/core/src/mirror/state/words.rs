@@ -1,4 +1,4 @@
-//! What goes into the machine, and what comes out.
+//! The events, actions and settings of the mirror state machine.
 
 use std::collections::BTreeSet;
 
@@ -10,28 +10,26 @@ use crate::{
     registry::mirror::{Volume, VolumeCommand},
 };
 
-/// What the data path does about one peer.
+/// How the data path treats one peer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum PeerMode {
-    /// The peer's copy is out of the good ones: writes are answered without it, and recorded in its
-    /// dirty map.
+    /// The peer's replica is outdated. Writes complete without it, and are recorded in its dirty map.
     #[default]
     Absent,
-    /// As `Absent`, but while the stream stands writes go there too and are answered when both have
-    /// them: a resync is under way.
+    /// A resync is in progress. Like `Absent`, but while the peer is connected, writes also go to it and wait
+    /// for it.
     Syncing,
-    /// Writes and flushes are answered only when the peer has them too; without a stream they wait.
+    /// Writes and flushes complete only when the peer has them too. They block while it is disconnected.
     Required,
 }
 
-/// What happened.
+/// Input of the state machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// The registry as applied here: the volume's facts with their revision (`None`: there are none
-    /// yet), and who owns its group under which epoch.
+    /// The state of the local registry.
     Registry {
-        /// The facts.
+        /// The volume's entry and its revision; `None` before it is registered.
         volume: Option<(Volume, Revision)>,
         /// The group's owner and epoch.
         owner: Option<(ServerName, Epoch)>,
@@ -43,254 +41,184 @@ pub enum Event {
     },
     /// The resource is being stopped here: nothing uses the device any more.
     Demote,
-    /// `StoreEpoch` is done: from here on nothing of an older epoch is accepted (R31).
+    /// `StoreEpoch` is done: older epochs are refused from now on (R31).
     EpochStored,
-    /// A peer has let this primary in. Nothing is sent on the new stream until `SetPeer` says how, also
-    /// to a peer whose mode does not change. `PeerLost` follows some day, also after `Disconnect`.
+    /// A peer has accepted this primary. Nothing is sent on the new stream until `SetPeer`, even if the mode
+    /// is unchanged. `PeerLost` always follows eventually, also after `Disconnect`.
     PeerMet {
-        /// Its answer.
         welcome: Welcome,
-        /// The extents that the own dirty map for it and the own activity log name.
+        /// The number of extents in the local dirty map for it and in the local activity log.
         differing: u64,
     },
     /// A peer has refused this primary.
-    PeerRefused {
-        /// Who.
-        peer: ServerName,
-        /// Why.
-        why: Unwelcome,
-    },
+    PeerRefused { peer: ServerName, why: Unwelcome },
     /// The stream to a peer has ended, or could not be opened.
-    PeerLost {
-        /// Who.
-        peer: ServerName,
-        /// Why.
-        why: String,
-    },
-    /// What became of a command.
-    Outcome {
-        /// Which.
-        command: VolumeCommand,
-        /// What.
-        outcome: Outcome,
-    },
-    /// `SetPeer` has taken effect for every write that will be answered from now on. Of `Required` it
-    /// is said only if the stream stands, the peer has taken over the history, and its dirty map is
-    /// empty; otherwise `PeerLost` is on its way.
-    PeerSet {
-        /// Which peer.
-        peer: ServerName,
-        /// How.
-        mode: PeerMode,
-    },
-    /// `StoreCopy` is done.
+    PeerLost { peer: ServerName, why: String },
+    /// The outcome of a proposal.
+    Outcome { command: VolumeCommand, outcome: Outcome },
+    /// `SetPeer` has taken effect for every write that completes from now on. For `Required` it is sent only
+    /// if the peer is connected, has adopted the history, and has an empty dirty map; otherwise `PeerLost`
+    /// follows.
+    PeerSet { peer: ServerName, mode: PeerMode },
+    /// `StoreStep` is done.
     CopyStored,
-    /// Everything that a resync had to copy is on the peer's disk, flushed, and both sides' maps are
-    /// empty for it.
-    Synced {
-        /// Which peer.
-        peer: ServerName,
-    },
-    /// The own disk has failed.
-    DiskFailed {
-        /// How.
-        why: String,
-    },
-    /// A peer says that its disk has failed. Its stream ends with it.
-    PeerDiskFailed {
-        /// Which peer.
-        peer: ServerName,
-        /// How.
-        why: String,
-    },
-    /// A peer is slower than the policy allows.
-    PeerSlow {
-        /// Which peer.
-        peer: ServerName,
-    },
+    /// A resync has finished: the peer has flushed, and both dirty maps are empty.
+    Synced { peer: ServerName },
+    /// The local disk has failed.
+    DiskFailed { why: String },
+    /// A peer reports that its disk has failed. Its stream ends too.
+    PeerDiskFailed { peer: ServerName, why: String },
+    /// A peer has exceeded `peer_timeout`.
+    PeerSlow { peer: ServerName },
     /// `Attach` is done: the device is there.
     Attached,
     /// `Attach` has failed.
-    AttachFailed {
-        /// Why.
-        why: String,
-    },
-    /// `Detach` is done: device and export are away, what was in flight is answered, and flushed on
-    /// every copy that has it.
+    AttachFailed { why: String },
+    /// `Detach` is done: device and export are removed, and all requests in flight have completed and been
+    /// flushed on every replica that has them.
     Detached,
-    /// The volume has grown on all copies that are connected.
+    /// The volume has grown on all connected replicas.
     Resized {
-        /// To so many bytes.
+        /// In bytes.
         size: u64,
     },
-    /// An operator's word.
+    /// An operator's request.
     Wish(Wish),
-    /// The time that was asked for with `Wake` has come.
+    /// A timer set with `Wake` has expired.
     Woken(Wake),
 }
 
-/// What an operator asks a primary for.
+/// An operator's request to a primary.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Wish {
-    /// Copy to this peer again: what differs, or all of it. `discard`: also where the peer's data
-    /// diverged; what only it has is saved aside on it first.
+    /// Resync a peer.
     Rebuild {
-        /// Which.
         peer: ServerName,
-        /// All of it.
+        /// Copy everything, not only the dirty extents.
         full: bool,
-        /// Also over data that this copy lacks.
+        /// Also overwrite diverged data, which the peer first saves to a file.
         discard: bool,
     },
-    /// Let the resync rest.
     Pause,
-    /// Let it go on.
     Resume,
-    /// End the resync; the peer stays out.
+    /// Cancel the resync. The peer stays outdated.
     Cancel,
 }
 
-/// What becomes of a proposal.
+/// The outcome of a proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
     /// It was accepted, with this revision.
     Accepted(Revision),
     /// It was refused: nothing changed by it.
     Refused,
-    /// Not known: it may be applied later (R13). The registry, read again, tells.
+    /// Indeterminate: it may still be applied (R13). Only the registry will show.
     Unclear,
 }
 
-/// What the machine waits for with a time limit.
+/// The machine's timers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Wake {
-    /// The peers have had their time to answer an opening.
+    /// The timeout for peers to connect during a promotion.
     Meet,
-    /// Propose again what had no clear outcome.
+    /// Reconsider a proposal that was refused or indeterminate.
     Again,
-    /// A peer that was put out because it was slow is called again.
+    /// Reconnect to a peer that was dropped as too slow.
     Patience,
 }
 
-/// What to do, in order.
+/// Output of the state machine, to be performed in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// End every stream of an older epoch, then keep this epoch durably; `EpochStored` follows (R31).
+    /// Close every stream of an older epoch, then store this epoch durably; `EpochStored` follows (R31).
     StoreEpoch(Epoch),
-    /// Keep this durably: the copy is of a new generation. `CopyStored` follows. Where the own disk has
-    /// failed it is only remembered; the peers in step take it over with their next `SetPeer`.
+    /// Store a new generation durably; `CopyStored` follows. If the local disk has failed, it is kept in
+    /// memory. In-sync peers adopt it with their next `SetPeer`.
     StoreStep {
-        /// The generation.
         generation: Generation,
-        /// Who goes on alone with it.
+        /// The server whose replica continues.
         by: ServerName,
     },
-    /// Call a peer, again and again, until `Disconnect`; each try ends in `PeerMet`, `PeerRefused` or
+    /// Keep connecting to a peer until `Disconnect`. Each attempt ends in `PeerMet`, `PeerRefused` or
     /// `PeerLost`.
-    Connect {
-        /// Which peer.
-        peer: ServerName,
-        /// Under which epoch.
-        epoch: Epoch,
-    },
-    /// End the stream, and call no more.
-    Disconnect {
-        /// Which peer.
-        peer: ServerName,
-    },
+    Connect { peer: ServerName, epoch: Epoch },
+    /// Close the stream, and stop reconnecting.
+    Disconnect { peer: ServerName },
     /// How writes treat a peer from now on; `PeerSet` follows.
-    SetPeer {
-        /// Which peer.
-        peer: ServerName,
-        /// How.
-        mode: PeerMode,
-    },
-    /// Propose this. The proposal reads the volume at `read` (R12). `Outcome` follows.
+    SetPeer { peer: ServerName, mode: PeerMode },
+    /// Propose a command; `Outcome` follows.
     Propose {
-        /// What.
         command: VolumeCommand,
-        /// The revision of the facts that it was decided on; `None` where there are none.
+        /// The volume revision that it is conditional on (R12); `None` before the volume is registered.
         read: Option<Revision>,
     },
-    /// Copy to a peer what either side's maps and logs name, or all; the target notes `Inconsistent`
-    /// durably before the first block (R30), and takes over the source's history with the last.
-    /// `Synced` follows, unless it is stopped.
+    /// Copy the extents in either side's dirty maps and logs to a peer. The target stores `Inconsistent`
+    /// durably before the first block (R30), and adopts the source's history after the last. `Synced`
+    /// follows, unless the resync is stopped.
     StartResync {
-        /// Which peer.
         peer: ServerName,
-        /// All of it: the whole dirty map is marked, durably, before it begins.
+        /// Copy everything: the whole dirty map is set durably first.
         full: bool,
-        /// The target saves what it has in those extents aside first.
+        /// The target first saves its own data of those extents to a file.
         save: bool,
     },
-    /// Let the resync rest, or go on.
+    /// Pause or resume the resync.
     PauseResync {
-        /// Which peer.
         peer: ServerName,
-        /// Rest.
+        /// `true` pauses.
         rest: bool,
     },
-    /// End the resync; its maps stay.
-    StopResync {
-        /// Which peer.
-        peer: ServerName,
-    },
+    /// Stop the resync, keeping the dirty maps.
+    StopResync { peer: ServerName },
     /// Reads and writes may begin: bring export and device up. `Attached` follows.
     Attach,
-    /// Take device and export away; `Detached` follows.
+    /// Remove the device and the export; `Detached` follows.
     Detach,
-    /// Go on without the own disk, through this peer, which records what the own copy lacks (R27). If
-    /// that fails, `PeerLost` follows.
-    GoDiskless {
-        /// Which peer.
-        through: ServerName,
-    },
-    /// Fail what is in flight and what comes, with an error (R34).
+    /// Continue without the local disk through this peer, which records the extents that the local replica
+    /// lacks (R27). If that fails, `PeerLost` follows.
+    GoDiskless { through: ServerName },
+    /// Fail all current and future I/O with an error (R34).
     FailIo,
-    /// The promotion has ended: with the device, or why not.
+    /// The result of the promotion.
     Promoted(Result<(), NotPromoted>),
     /// The demotion has ended.
     Demoted,
-    /// Come back with `Woken` after so long a time as the settings say.
+    /// Set a timer; `Woken` follows.
     Wake(Wake),
-    /// Something for the alert log.
+    /// Raise an alert.
     Tell(Note),
 }
 
 /// Why a volume was not opened here.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum NotPromoted {
-    /// The copy is not among the good ones (T2, C20).
+    /// The local replica is not up to date.
     #[error("the copy of {volume} on this server is not up to date; good copies are on {}", list(good))]
     NotGood {
-        /// Which volume.
         volume: VolumeName,
-        /// Where it is good.
+        /// The servers with an up-to-date replica.
         good: BTreeSet<ServerName>,
     },
-    /// A resync into it has begun and not ended.
-    #[error("the copy of {0} on this server is half written: a resync into it did not end")]
+    /// A resync into it was interrupted.
+    #[error("the copy of {0} on this server is inconsistent: a resync into it did not finish")]
     Inconsistent(VolumeName),
-    /// The copy's own record says that it is older than the registry knows.
+    /// The replica's own generation is older than the registry allows.
     #[error("the copy of {volume} on this server is of generation {own}, but generation {known} is known")]
     Older {
-        /// Which volume.
         volume: VolumeName,
         /// The copy's.
         own: Generation,
         /// The registry's.
         known: Generation,
     },
-    /// The disk has failed or is away.
+    /// The disk has failed or is missing.
     #[error("the disk of {0} on this server cannot be used: {1}")]
     NoDisk(VolumeName, String),
     /// The size of the data area changed.
     #[error("the data area of {volume} has {found} bytes here, but the volume has {size}")]
     OtherSize {
-        /// Which volume.
         volume: VolumeName,
-        /// What was found.
         found: u64,
         /// The volume's.
         size: u64,
@@ -298,16 +226,10 @@ pub enum NotPromoted {
     /// The group's ownership has moved on.
     #[error("the group {0} is no longer owned under that epoch")]
     NotOwner(GroupName),
-    /// A peer that is among the good copies has newer data than this one, or data that it lacks.
+    /// A good replica on a peer has data that this one lacks.
     #[error("the copy of {volume} on {peer} has data that this one lacks")]
-    PeerIsNewer {
-        /// Which volume.
-        volume: VolumeName,
-        /// Whose.
-        peer: ServerName,
-    },
-    /// The device could not be made.
-    #[error("the device of {0} could not be made: {1}")]
+    PeerIsNewer { volume: VolumeName, peer: ServerName },
+    #[error("the device of {0} could not be created: {1}")]
     NoDevice(VolumeName, String),
     /// It was demoted before it was open.
     #[error("it was stopped before it was open")]
@@ -319,49 +241,42 @@ fn list(servers: &BTreeSet<ServerName>) -> String {
     if names.is_empty() { "no server".to_owned() } else { names.join(", ") }
 }
 
-/// Something that operators want to know of.
+/// An event for the alert log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Note {
-    /// Writes wait: a peer is away and not yet put out.
+    /// Writes are blocked: a peer is disconnected and not yet committed as outdated.
     Frozen(ServerName),
-    /// They go on without it.
+    /// Writes continue without the peer.
     Alone(ServerName),
-    /// A peer is in step again.
+    /// A peer is in sync again.
     InStep(ServerName),
     /// A resync begins.
-    Resync {
-        /// To whom.
-        peer: ServerName,
-        /// All of it.
-        full: bool,
-    },
-    /// Both have data that the other lacks.
+    Resync { peer: ServerName, full: bool },
+    /// Split brain.
     Diverged(ServerName),
     /// A peer refuses.
     Refused(ServerName, Unwelcome),
-    /// The own disk has failed.
+    /// The local disk has failed.
     DiskFailed(String),
     /// A peer's disk has failed.
     PeerDiskFailed(ServerName, String),
-    /// A peer was put out because it was slow.
+    /// A peer was dropped as too slow.
     TooSlow(ServerName),
 }
 
-/// How a volume's settings bear on the machine.
+/// The volume's settings that the machine needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rules {
-    /// The volume.
     pub volume: VolumeName,
-    /// The group it belongs to.
     pub group: GroupName,
     /// This server.
     pub me: ServerName,
-    /// The other servers with a copy.
+    /// The other servers with a replica.
     pub peers: BTreeSet<ServerName>,
-    /// At the first opening, all copies are known to be equal.
+    /// All replicas are identical when the volume is first opened.
     pub known_equal: bool,
-    /// A copy that comes back is resynced by itself; otherwise an operator says so.
+    /// Whether a replica that returns is resynced automatically.
     pub automatic: bool,
-    /// Without the own disk it goes on through a peer; otherwise its I/O fails and the group moves.
+    /// Whether to continue through a peer after a local disk failure, rather than fail I/O.
     pub diskless: bool,
 }

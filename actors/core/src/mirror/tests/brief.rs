@@ -1,4 +1,4 @@
-//! Events and actions in few words, for traces and stories.
+//! Short descriptions of events and actions, for traces and scenarios.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! One copy: its data and its management area, with a cache that a lost power empties.
+//! A simulated replica: data and management area, with a write cache that a power loss drops.
 
 use std::collections::BTreeMap;
 

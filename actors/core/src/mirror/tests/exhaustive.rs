@@ -1,5 +1,5 @@
-//! Every interleaving of a tiny world: one extent, two copies, everything that a client, the disks and
-//! the cable can do, up to a stated depth. Decisions follow at once, in the order in which they can.
+//! Explores every interleaving of client, disk and link events on one extent with two replicas, up to a fixed
+//! depth. The state machines decide at once after each event.
 
 use std::{
     collections::{BTreeSet, VecDeque},

@@ -1,4 +1,4 @@
-//! What the two ends of a stream do with what arrives, and the steps of a resync.
+//! Simulates the handling of frames at both ends of a stream, and the steps of a resync.
 
 use std::collections::{BTreeSet, VecDeque};
 

@@ -1,4 +1,4 @@
-//! Everything that can happen next, as data: walks choose, stories name, and what failed is made shorter.
+//! Every possible step of the simulation, as data that walks choose, scenarios name and the shrinker removes.
 
 use super::{
     Side,

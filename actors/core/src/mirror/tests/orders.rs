@@ -1,4 +1,4 @@
-//! The orders that a machine gives its data path: done one after the other, beside the actor.
+//! Performs the state machine's actions on the simulated data path, in order and asynchronously.
 
 use super::{
     Side,

@@ -1,5 +1,4 @@
-//! What the data path of one primary remembers: modes, maps, the activity log's table, and requests
-//! under way.
+//! The state of a primary's simulated data path: peer modes, dirty maps, activity log and requests in flight.
 
 use std::collections::{BTreeMap, BTreeSet};
 

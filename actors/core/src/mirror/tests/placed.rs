@@ -1,4 +1,4 @@
-//! R40: whom a group with a mirrored disk is given to, when all servers lost their power and one boots.
+//! R40: the placement of a group with a mirrored disk when one server boots after all have lost power.
 
 use std::{collections::BTreeSet, time::Duration};
 

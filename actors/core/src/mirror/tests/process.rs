@@ -1,4 +1,4 @@
-//! One server's process: the machine, its mailbox, and what the resource's agent wants of it.
+//! One server's simulated process: the state machine, its mailbox, and the resource agent that drives it.
 
 use std::collections::{BTreeSet, VecDeque};
 

@@ -1,4 +1,4 @@
-//! What the client was promised, and what therefore every good copy has to hold (T2).
+//! The oracle: the writes acknowledged to the client, which every good replica must hold.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Numbers from a seed.
+//! A seeded random number generator (SplitMix64).
 
 /// See the module.
 #[derive(Clone, Debug)]

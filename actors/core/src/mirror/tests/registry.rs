@@ -1,5 +1,4 @@
-//! The registry of this world: the real `apply`, commands that arrive late or never, and who is given
-//! the group.
+//! The simulation's registry: the real `apply`, delayed and lost commands, and the assignment of the group.
 
 use std::rc::Rc;
 

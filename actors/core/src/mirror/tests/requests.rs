@@ -1,4 +1,4 @@
-//! The client's requests: begun when the log names them, on every leg, answered.
+//! Simulates client requests: admitted by the activity log, sent to every replica, then completed.
 
 use super::{
     Side,

@@ -1,4 +1,4 @@
-//! The end of a walk: faults end, and all copies become good and equal again.
+//! The end of a walk: faults stop, and all replicas must become good and equal again.
 
 use std::collections::BTreeSet;
 

@@ -1,7 +1,6 @@
-//! Each rule taken out: the walks notice, all within the same number of walks. Three are not here, because
-//! so few walks meet what they are for: a region that leaves the log early (R29), bits that are cleared
-//! early, and a source that is not flushed (R30). Every rule has its story besides (`stories/`), and those
-//! three are noticed by that alone.
+//! Mutation tests: with each rule disabled, a fixed number of walks must find a violation. Three mutants are
+//! too rare for walks: evicting a region from the log early (R29), clearing bits early, and not flushing the
+//! source (R30). Every rule also has a scenario in `stories/`, which alone covers those three.
 
 use super::{Lapse, noticed, settings::Gap};
 

@@ -1,4 +1,4 @@
-//! What differs from walk to walk, and the rules that the data path of this world may leave out.
+//! The parameters of a walk, and the rules that the simulated data path can disable.
 
 use super::random::Random;
 

@@ -1,4 +1,4 @@
-//! What a walk did, made again, and made shorter: what failed is told in as few moves as still fail.
+//! Replays a failing walk, and shrinks it to fewer moves that still fail.
 
 use super::{moves::Move, settings::Settings, walk::Walk, world::World};
 

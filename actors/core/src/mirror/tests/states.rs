@@ -1,5 +1,5 @@
-//! What the machine does in each situation at each event: collected from all stories and from walks, and
-//! kept as `docs/mirror-states.md`. `UPDATE=1` writes it anew; look at the difference before keeping it.
+//! Generates `docs/mirror-states.md`, the table of transitions seen in all scenarios and in walks. `UPDATE=1`
+//! rewrites it; review the diff before committing.
 
 use std::{collections::BTreeSet, fmt::Write as _, fs, path::Path};
 

@@ -1,9 +1,9 @@
-//! Stories: `stories/*.txt`, each a world, a script of what happens (`> …`), and under each line what
-//! follows. `UPDATE=1` rewrites what follows; look at the difference before keeping it.
+//! Runs the scenarios in `stories/*.txt`. Each has a setup, script lines (`> …`), and the expected trace
+//! under each line. `UPDATE=1` rewrites the traces; review the diff before committing.
 //!
-//! A story about a rule names what is taken out (`without RULE: what then goes wrong`): told again
-//! without it, the same script has to end so. Everything that can happen by itself happens after each
-//! line, unless it is held back (`hold …`, `let go`); what is joined with `and` happens at once.
+//! A scenario for a rule names its mutant (`without RULE: the expected failure`), and must fail in that way
+//! with the rule disabled. After each line the simulation runs until it is idle, except for held steps (`hold
+//! …`, `let go`). Steps joined with `and` happen together.
 
 use std::{fs, path::Path};
 

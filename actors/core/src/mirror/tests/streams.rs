@@ -1,5 +1,4 @@
-//! Streams between servers: called, answered, cut. What was sent arrives in order, or the rest of it
-//! never does.
+//! Simulated connections between servers. Frames arrive in order; after a loss, no later frame arrives.
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -1,4 +1,4 @@
-//! What the machine does in each situation at each event, as walks and stories saw it.
+//! Collects the state transitions seen in walks and scenarios.
 
 use std::collections::{BTreeMap, BTreeSet};
 

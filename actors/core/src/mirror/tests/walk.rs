@@ -1,4 +1,4 @@
-//! Random walks: whatever can happen, in any order, with faults at the worst moments.
+//! Random walks: any possible step in any order, with faults at critical moments.
 
 use super::{
     Side,

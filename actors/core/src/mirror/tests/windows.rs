@@ -1,4 +1,4 @@
-//! The moments in which a fault tells most, and the fault that goes with each.
+//! The critical moments for fault injection, and the fault for each.
 
 use super::{
     Side,

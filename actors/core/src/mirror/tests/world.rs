@@ -1,5 +1,5 @@
-//! Servers with copies of one volume, the registry that they share, and a client that remembers what
-//! it was told. Nothing in it is left to chance: what happens next is a [`super::moves::Move`].
+//! The simulated cluster: servers with replicas of one volume, their registry, and a client that records
+//! acknowledgements. It is deterministic: every step is a [`super::moves::Move`].
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},

@@ -158,9 +158,7 @@ fn graph(board: &Board<'_>, matters: &[bool], counts: impl Fn(&StartKind) -> boo
 /// A unit that has to be started as a dependency of another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::placement) struct Needed {
-    /// Which.
     pub(in crate::placement) unit: UnitId,
-    /// Where.
     pub(in crate::placement) on: Option<ServerId>,
 }
 

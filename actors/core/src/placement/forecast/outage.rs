@@ -15,7 +15,6 @@ use crate::{
 /// One group's interruption.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Interruption {
-    /// Which group.
     pub group: GroupName,
     /// Its server before; `None` if it was not running.
     pub from: Option<ServerName>,

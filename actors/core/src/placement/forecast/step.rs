@@ -14,7 +14,6 @@ use crate::{
 pub struct Step {
     /// The time since the start of the forecast.
     pub after_ms: u64,
-    /// What.
     pub what: What,
     /// Present if the step is a placement decision.
     pub reason: Option<Reason>,
@@ -25,50 +24,26 @@ pub struct Step {
 #[serde(tag = "step", rename_all = "snake_case")]
 pub enum What {
     /// Hypothetical: a server loses power.
-    Lost {
-        /// Which.
-        server: ServerName,
-    },
+    Lost { server: ServerName },
     /// Hypothetical: a server starts.
-    Joined {
-        /// Which.
-        server: ServerName,
-    },
+    Joined { server: ServerName },
     /// Hypothetical: a server's link goes down.
-    Cut {
-        /// Whose.
-        server: ServerName,
-        /// To which network.
-        network: NetworkName,
-    },
+    Cut { server: ServerName, network: NetworkName },
     /// Hypothetical: an operator's command.
     Asked { what: String },
     /// The server's lease has certainly expired: its groups may start elsewhere.
-    Gone {
-        /// Which.
-        server: ServerName,
-    },
+    Gone { server: ServerName },
     /// A group is assigned to a server.
-    Assign {
-        /// Which.
-        group: GroupName,
-        /// To whom.
-        server: ServerName,
-    },
+    Assign { group: GroupName, server: ServerName },
     /// An owner is told to stop a group.
     Release {
-        /// Which.
         group: GroupName,
-        /// Whose.
         server: ServerName,
         /// The destination, if already chosen.
         to: Option<ServerName>,
     },
     /// Placement sets a group's desired state to online.
-    Want {
-        /// Which.
-        group: GroupName,
-    },
+    Want { group: GroupName },
     /// Servers change pools.
     Pools {
         /// The new pool of each server.
@@ -76,65 +51,37 @@ pub enum What {
     },
     /// A resource is stopped.
     Stop {
-        /// Of which group.
         group: GroupName,
-        /// Which.
         resource: ResourceName,
-        /// Where.
         server: ServerName,
         /// The last measured duration.
         takes_ms: Option<u64>,
     },
     /// A resource is started.
     Start {
-        /// Of which group.
         group: GroupName,
-        /// Which.
         resource: ResourceName,
-        /// Where.
         server: ServerName,
         /// The last measured duration.
         takes_ms: Option<u64>,
     },
     /// A floating IP address fails because its link is down.
     Fails {
-        /// Of which group.
         group: GroupName,
-        /// Which.
         resource: ResourceName,
-        /// Where.
         server: ServerName,
         network: NetworkName,
         /// Whether it failed to start, rather than while running.
         start: bool,
     },
     /// A group has stopped and has no owner.
-    Released {
-        /// Which.
-        group: GroupName,
-        server: ServerName,
-    },
+    Released { group: GroupName, server: ServerName },
     /// All resources of a group are running.
-    Online {
-        /// Which.
-        group: GroupName,
-        /// Where.
-        server: ServerName,
-    },
+    Online { group: GroupName, server: ServerName },
     /// The last escalation step.
-    Finally {
-        /// Of which group.
-        group: GroupName,
-        /// Of which resource.
-        resource: ResourceName,
-        /// What.
-        action: FinalAction,
-    },
+    Finally { group: GroupName, resource: ResourceName, action: FinalAction },
     /// A server has finished shutting down.
-    Stopped {
-        /// Which.
-        server: ServerName,
-    },
+    Stopped { server: ServerName },
     /// Quorum is lost: every server self-fences when its lease expires.
     StandDown,
 }
