@@ -1,5 +1,5 @@
-//! Machines with a real systemd: each a Debian of its own in namespaces (`tests/systemd/boot.sh`). Their cables
-//! are laid from outside; the kernel removes everything with the machine.
+//! Containers that run a real systemd: each is a Debian in its own namespaces (`tests/systemd/boot.sh`). The
+//! host creates their links, and the kernel removes everything when a container ends.
 
 use std::{
     fs,
@@ -17,17 +17,14 @@ use nix::{
 
 const SUITE: &str = "bookworm";
 
-/// A Debian with systemd, dbus and `packages`, made once, as `folder/name`. `TASUKI_SYSTEMD_ROOT` is one that is
-/// there already, and has them.
-///
-/// # Errors
-/// Why there can be none here.
+/// Builds a Debian with systemd, dbus and `packages` once, as `folder/name`. `TASUKI_SYSTEMD_ROOT` names an
+/// existing one that has those packages. The error says why this host cannot build one.
 pub fn debian(folder: &Path, name: &str, packages: &[&str]) -> Result<PathBuf, String> {
     if let Some(given) = std::env::var_os("TASUKI_SYSTEMD_ROOT") {
         return Ok(given.into());
     }
     let root = folder.join(name);
-    // Tests that run beside each other want the same one.
+    // Concurrent tests share the same root.
     let lock = fs::File::create(root.with_extension("lock")).map_err(|error| error.to_string())?;
     let _lock = Flock::lock(lock, FlockArg::LockExclusive).map_err(|(_, error)| error.to_string())?;
     if root.exists() {
@@ -49,24 +46,18 @@ pub fn debian(folder: &Path, name: &str, packages: &[&str]) -> Result<PathBuf, S
     Ok(root)
 }
 
-/// A machine that is switched on; dropped, it loses its power.
+/// A running container. Dropping it simulates a power loss.
 #[derive(Debug)]
 pub struct Booted {
     name: String,
     script: Child,
-    /// Its systemd.
+    /// The pid of its systemd.
     first: i32,
 }
 
 impl Booted {
-    /// Boots `root`. What is changed is in the folder `changes`, as on a disk: with the same one it is the same
-    /// machine again. `files` are programs and devices of out here: where they are inside, and here.
-    ///
-    /// # Errors
-    /// Why there can be none here.
-    ///
-    /// # Panics
-    /// When it does not come up.
+    /// Boots `root`. Writes go to the directory `changes`, so reusing it reboots the same machine. `files`
+    /// maps paths in the container to programs and devices of the host. Panics if the boot fails.
     pub fn boot(root: &Path, changes: &Path, name: &str, files: &[(&str, &Path)]) -> Result<Self, String> {
         if !nix::unistd::getuid().is_root() {
             return Err("it needs root".to_owned());
@@ -91,26 +82,20 @@ impl Booted {
         Ok(machine)
     }
 
-    /// The first process, as seen from outside.
+    /// The host pid of the container's init.
     #[must_use]
     pub fn first(&self) -> i32 {
         self.first
     }
 
-    /// Gives it an interface that is a cable's end; the other one is `port` in the network of the process `there`.
-    ///
-    /// # Panics
-    /// When that cannot be.
+    /// Adds one end of a veth pair; the other end is `port` in the network namespace of the process `there`.
     pub fn cable(&self, interface: &str, address: &str, port: &str, there: i32) {
         self.on_network(&format!("ip link add {interface} type veth peer name {port} netns {there}"), "");
         self.on_network(&format!("ip address add {address}/24 dev {interface}"), "");
         self.on_network(&format!("ip link set {interface} up"), "");
     }
 
-    /// Runs a program of out here on its network.
-    ///
-    /// # Panics
-    /// When it fails.
+    /// Runs a host program in the container's network namespace. Panics if it fails.
     pub fn on_network(&self, line: &str, input: &str) {
         let mut command = Command::new("nsenter");
         command.args(["--net", "--target", &self.first.to_string()]).args(line.split(' '));
@@ -118,23 +103,17 @@ impl Booted {
         assert!(done.status.success(), "{}: {line}: {}", self.name, String::from_utf8_lossy(&done.stderr));
     }
 
-    /// Runs lines of shell in it.
-    ///
-    /// # Errors
-    /// When they fail; with all that they said.
+    /// Runs a shell script in the container. The error contains its output.
     pub fn sh(&self, lines: &str) -> Result<String, String> {
         self.typed(lines, "")
     }
 
-    /// The same, where somebody answers questions.
-    ///
-    /// # Errors
-    /// When they fail; with all that they said.
+    /// Like `sh`, with `answers` as input for prompts.
     pub fn typed(&self, lines: &str, answers: &str) -> Result<String, String> {
         let mut command = Command::new("nsenter");
         command.args(["--all", "--target", &self.first.to_string(), "env", "-i"]);
         command.args(["PATH=/usr/sbin:/usr/bin:/sbin:/bin", "HOME=/root"]);
-        // No terminal of out here is asked.
+        // Keep prompts away from the host's terminal.
         command.args(["setsid", "--wait", "sh", "-c", lines]);
         let done = run(command, answers);
         let said = String::from_utf8_lossy(&done.stdout).into_owned();
@@ -142,33 +121,23 @@ impl Booted {
         if done.status.success() { Ok(said.trim().to_owned()) } else { Err(format!("{said}{errors}")) }
     }
 
-    /// Whether a line of shell ends well in it.
+    /// Whether a shell command succeeds in the container.
     #[must_use]
     pub fn is(&self, line: &str) -> bool {
         self.sh(line).is_ok()
     }
 
-    /// Writes a file in it.
-    ///
-    /// # Panics
-    /// When that cannot be.
     pub fn write(&self, path: &str, text: &str) {
         let written = self.typed(&format!("mkdir -p $(dirname {path}) && cat > {path}"), text);
         assert!(written.is_ok(), "{path}: {written:?}");
     }
 
-    /// Waits for what nothing announces out here.
-    ///
-    /// # Panics
-    /// When it does not come within a minute; with what its services said.
+    /// Polls a condition. Panics after a minute, with the logs of the container's services.
     pub fn until(&self, what: &str, is: impl Fn() -> bool) {
         self.within(Duration::from_secs(60), what, is);
     }
 
-    /// The same for what takes longer.
-    ///
-    /// # Panics
-    /// When it does not come; with what its services said.
+    /// Like `until`, with the given timeout.
     pub fn within(&self, limit: Duration, what: &str, is: impl Fn() -> bool) {
         let began = Instant::now();
         while !is() {
@@ -180,10 +149,7 @@ impl Booted {
         }
     }
 
-    /// Has systemd stand still, or go on.
-    ///
-    /// # Panics
-    /// When it is not there.
+    /// Signals systemd, to stop or continue it.
     pub fn signal_systemd(&self, signal: Signal) {
         let told = kill(Pid::from_raw(self.first), signal);
         assert!(told.is_ok(), "{}: {told:?}", self.name);
@@ -201,7 +167,7 @@ impl Drop for Booted {
 fn run(mut command: Command, input: &str) -> Output {
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let done = command.spawn().and_then(|mut child| {
-        // Who does not read it has no need of it.
+        // The command need not read its input.
         let _written = child.stdin.take().map(|mut to| to.write_all(input.as_bytes()));
         child.wait_with_output()
     });

@@ -1,5 +1,5 @@
-//! A real browser that looks at the web manager, driven by a script of `tests/web`. `TASUKI_SCREENSHOTS=DIR` keeps what
-//! was seen.
+//! Tests the web manager in a real browser, driven by a script in `tests/web`. `TASUKI_SCREENSHOTS=DIR` keeps
+//! the screenshots.
 
 use std::{
     env, fs,
@@ -10,7 +10,7 @@ use std::{
 
 use crate::process::succeeded;
 
-/// A package that has axe-core in it, which looks for what keeps somebody from using a page.
+/// A package that bundles axe-core, the accessibility checker.
 const AXE: &str = "axe-playwright-python==0.1.8";
 
 /// A browser, and the Python that drives it.
@@ -25,8 +25,8 @@ fn scripts() -> PathBuf {
 }
 
 impl Browser {
-    /// Those that are here; says why there are none. What is fetched stays in a folder between runs: that takes longer
-    /// than a test.
+    /// Finds the installed tools, or prints why they are missing. Downloads are slow, so they are cached in
+    /// `kept`.
     #[must_use]
     pub fn find(kept: &Path) -> Option<Self> {
         let both =
@@ -42,11 +42,9 @@ impl Browser {
             .ok()
     }
 
-    /// Runs a script to its end: with the link of a log-in, a folder for pictures, and `more`. `begin` makes the command of
-    /// a program, which may run elsewhere; `heard` is told each line.
-    ///
-    /// # Errors
-    /// When it is not content; it has said why.
+    /// Runs a script with a login link, a screenshot directory and `more` as arguments. `begin` builds the
+    /// command, which may run on another machine; `heard` receives each output line. Fails if the script
+    /// fails.
     pub fn look(
         &self,
         script: &str,
@@ -82,7 +80,7 @@ fn installed() -> io::Result<PathBuf> {
         .ok_or_else(|| io::Error::other("there is no Chromium (package chromium)"))
 }
 
-/// Python with Playwright, and with axe-core where that can be had.
+/// Python with Playwright, and with axe-core if available.
 fn python(place: &Path) -> io::Result<PathBuf> {
     let requirements = scripts().join("requirements.txt");
     let wanted = fs::read_to_string(&requirements)?;
@@ -98,7 +96,7 @@ fn python(place: &Path) -> io::Result<PathBuf> {
     }
     let has_axe =
         Command::new(&python).args(["-c", "import axe_playwright_python"]).output()?.status.success();
-    // Without what it depends on: Playwright is there.
+    // Playwright, its dependency, is already installed.
     if !has_axe && let Err(error) = pip(&["--no-deps", AXE]) {
         println!("    axe-core cannot be fetched: {error}");
     }

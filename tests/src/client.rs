@@ -1,6 +1,5 @@
-//! A client outside the cluster that asks the floating address again and again, over a fresh
-//! connection each time, and remembers who answered when. What it did not get is an outage,
-//! whatever the servers believe.
+//! An external client that polls the floating IP address, with a new connection for each request, and records
+//! which instance answered when. An unanswered request is an outage, whatever the servers report.
 
 pub mod history;
 
@@ -25,48 +24,43 @@ use tokio::{
 pub use self::history::{Gap, History, Overlap};
 use crate::network::Machine;
 
-/// What the demonstration service says of itself, as one line of JSON in the answer's body.
+/// The demo service's identity: one line of JSON in the response body.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 pub struct Answer {
-    /// The server it runs on.
     pub server: String,
-    /// Its process there.
     #[serde(default)]
     pub pid: u64,
-    /// The ownership it was started under.
+    /// The ownership epoch under which it was started.
     #[serde(default)]
     pub epoch: u64,
 }
 
-/// One question and what became of it.
+/// One request and its outcome.
 #[derive(Clone, Debug)]
 pub struct Sample {
-    /// When it was asked.
     pub asked: Instant,
-    /// When it was answered or given up.
+    /// When it was answered or timed out.
     pub ended: Instant,
-    /// Who answered, or why nobody did.
+    /// The response, or the error.
     pub outcome: Result<Answer, String>,
 }
 
-/// What is said of a question that was given up: by the clock of a machine that may be busy, so it
-/// proves nothing. Every other reason is somebody's answer.
+/// The error of a request that timed out. On a busy host this proves nothing, unlike every other error.
 pub const TOO_LATE: &str = "no answer in time";
 
 impl Sample {
-    /// Whether it was refused, cut off, or answered by somebody else, and not only given up.
+    /// Whether the request failed for a reason other than a timeout.
     #[must_use]
     pub fn refused(&self) -> bool {
         self.outcome.as_ref().is_err_and(|why| why != TOO_LATE)
     }
 }
 
-/// How a client asks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pace {
-    /// A question starts this long after the one before, answered or not.
+    /// The interval between request starts, whether or not they are answered.
     pub every: Duration,
-    /// And is given up after this. Shorter than the second after which TCP repeats a lost SYN.
+    /// The request timeout. Shorter than the second after which TCP retransmits a SYN.
     pub patience: Duration,
 }
 
@@ -76,7 +70,7 @@ impl Default for Pace {
     }
 }
 
-/// A client at work, on a thread of its own.
+/// A running client, on its own thread.
 pub struct Client {
     stop: Arc<AtomicBool>,
     samples: Arc<Mutex<Vec<Sample>>>,
@@ -84,19 +78,13 @@ pub struct Client {
 }
 
 impl Client {
-    /// Starts to ask for `http://target/` from the network of `machine`.
-    ///
-    /// # Errors
-    /// When the machine's network cannot be entered.
+    /// Starts polling `http://target/` from the network namespace of `machine`.
     pub fn start(machine: &Machine, target: SocketAddr, pace: Pace) -> io::Result<Self> {
-        // A thread started inside stays inside.
+        // A new thread inherits the namespace.
         machine.on_network(|| Self::start_here(target, pace))?
     }
 
-    /// The same from the network that the calling thread is in.
-    ///
-    /// # Errors
-    /// When there is no thread or runtime to be had.
+    /// Like `start`, from the calling thread's network namespace.
     pub fn start_here(target: SocketAddr, pace: Pace) -> io::Result<Self> {
         let stop = Arc::new(AtomicBool::new(false));
         let samples = Arc::new(Mutex::new(Vec::new()));
@@ -108,14 +96,12 @@ impl Client {
         Ok(Self { stop, samples, thread: Some(thread) })
     }
 
-    /// What has been seen so far.
     #[must_use]
     pub fn so_far(&self) -> History {
         History::new(lock(&self.samples).clone())
     }
 
-    /// Waits for an answer to a question asked from now on that satisfies `accept`, at most this
-    /// long.
+    /// Waits up to `limit` for a response that satisfies `accept`, to a request sent from now on.
     #[must_use]
     pub fn wait_for(&self, limit: Duration, accept: impl Fn(&Answer) -> bool) -> Option<Sample> {
         let start = Instant::now();
@@ -135,7 +121,7 @@ impl Client {
         None
     }
 
-    /// Ends it: all that was seen.
+    /// Stops the client and returns all samples.
     #[must_use]
     pub fn finish(mut self) -> History {
         self.stop.store(true, Ordering::Relaxed);
@@ -158,7 +144,7 @@ async fn ask_until(stop: &AtomicBool, samples: &Arc<Mutex<Vec<Sample>>>, target:
     while !stop.load(Ordering::Relaxed) {
         ticks.tick().await;
         let samples = Arc::clone(samples);
-        // Side by side: a question that hangs must not hide that the next one would be answered.
+        // Requests run concurrently, so that a hung one does not delay the next.
         tokio::spawn(async move {
             let asked = Instant::now();
             let outcome = match timeout(pace.patience, ask(target)).await {

@@ -1,6 +1,5 @@
-//! A whole cluster on machines of the laboratory: the real guard and the real node on each, one
-//! group with a floating address and a service on it. The harness is what init is on a real
-//! machine: it starts guards, and nothing else.
+//! A complete cluster in the lab: the real guard and node on each machine, and one group with a floating IP
+//! address and a service. The harness acts as init: it starts only the guards.
 
 pub mod beside;
 pub mod budget;
@@ -41,30 +40,29 @@ use self::{
 };
 use crate::network::{Lab, Network, Process, floating_v4};
 
-/// The servers, the first one being the group's home.
+/// The first server is the group's home.
 pub const SERVERS: [&str; 3] = ["kiki", "lala", "mimi"];
-/// The names of as many servers as a cluster here may have.
+/// Names for the largest supported test cluster.
 pub const NAMES: [&str; 16] = [
     "kiki", "lala", "mimi", "nana", "toto", "coco", "dodo", "fifi", "gigi", "rara", "sasa", "tata", "vivi",
     "wawa", "yaya", "zaza",
 ];
-/// The group.
 pub const GROUP: &str = "demo";
-/// Longer than anything here may take; never a measure.
+/// A generous timeout for every wait; not a performance target.
 pub const LIMIT: Duration = Duration::from_secs(180);
-/// Between two looks at something that is waited for.
+/// The polling interval.
 const LOOK: Duration = Duration::from_millis(5);
 
-/// How long the parts of a cluster's making took.
+/// How long the cluster took to form.
 #[derive(Clone, Copy, Debug)]
 pub struct Formation {
-    /// From nothing to the first server that serves its registry.
+    /// Until the first server serves its registry.
     pub first: Duration,
-    /// From nothing to all servers up, voting, and one loss survived.
+    /// Until all servers are up and voting, and the cluster tolerates one failure.
     pub all: Duration,
 }
 
-/// See the module.
+/// A cluster on lab machines.
 pub struct Cluster {
     lab: Arc<Lab>,
     make: Make,
@@ -75,10 +73,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Makes a cluster from nothing and waits until it is whole.
-    ///
-    /// # Errors
-    /// When it does not become whole.
+    /// Creates a cluster and waits until it is healthy.
     pub fn start(make: Make) -> io::Result<Self> {
         let began = Instant::now();
         let mut cluster = Self::prepare(make)?;
@@ -89,10 +84,7 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// The machines and the configuration, and nothing of Tasuki yet.
-    ///
-    /// # Errors
-    /// When the machines cannot be built.
+    /// Creates the machines and the configuration without starting Tasuki.
     pub fn prepare(make: Make) -> io::Result<Self> {
         let nobody = Duration::ZERO;
         let cluster = Self {
@@ -107,11 +99,7 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Makes the cluster on the first server and lets the others join; what becomes of the group is
-    /// not waited for.
-    ///
-    /// # Errors
-    /// When one of them cannot join.
+    /// Initialises the cluster on the first server and joins the others. Does not wait for the group.
     pub fn form(mut self) -> io::Result<Self> {
         let began = Instant::now();
         self.found()?;
@@ -125,10 +113,7 @@ impl Cluster {
         Ok(self)
     }
 
-    /// Makes the cluster on the first server.
-    ///
-    /// # Errors
-    /// When that fails.
+    /// Initialises the cluster on the first server.
     pub fn found(&self) -> io::Result<()> {
         let file = self.config_file().to_string_lossy().into_owned();
         self.must(0, &["cluster", "init", "--config", &file, "--server", NAMES[0]])?;
@@ -139,96 +124,78 @@ impl Cluster {
         self.lab.folder().join("cluster.toml")
     }
 
-    /// Wants the group online.
-    ///
-    /// # Errors
-    /// When it is refused.
+    /// Sets the group's desired state to online.
     pub fn start_group(&self) -> io::Result<()> {
         self.must(0, &["group", "start", GROUP, "--no-wait"])
     }
 
-    /// A token for a server, as soon as the first one gives it.
-    ///
-    /// # Errors
-    /// When it does not.
+    /// Waits until the first server issues a join token for `server`.
     pub fn token(&self, server: usize) -> io::Result<String> {
         await_some("a token", || Ok(self.calls.token(&self.data(0), NAMES[server]).ok()))
     }
 
-    /// Lets a server join.
-    ///
-    /// # Errors
-    /// When it cannot.
+    /// Joins a server to the cluster.
     pub fn join(&self, server: usize, token: &str) -> io::Result<()> {
         let member = Network::Interconnect.address(0).to_string();
         self.must(server, &["cluster", "join", &member, "--token", token, "--server", NAMES[server]])?;
         self.start_guard(server)
     }
 
-    /// The group whose home is this server, where there is one on each.
+    /// The group whose home is this server, in a cluster with one group per server.
     #[must_use]
     pub fn group_of(home: usize) -> String {
         format!("on-{}", NAMES[home])
     }
 
-    /// How many servers there are.
     #[must_use]
     pub fn size(&self) -> usize {
         self.make.servers
     }
 
-    /// The machines.
     #[must_use]
     pub fn lab(&self) -> &Arc<Lab> {
         &self.lab
     }
 
-    /// The way to the nodes.
+    /// The gRPC client for the nodes.
     #[must_use]
     pub fn calls(&self) -> &Calls {
         &self.calls
     }
 
-    /// What it was made with.
     #[must_use]
     pub fn make(&self) -> &Make {
         &self.make
     }
 
-    /// How long its making took.
     #[must_use]
     pub fn formation(&self) -> Formation {
         self.formation
     }
 
-    /// The floating address.
     #[must_use]
     pub fn address(&self) -> IpAddr {
         floating(0)
     }
 
-    /// Where the service answers.
+    /// The service's address.
     #[must_use]
     pub fn target(&self) -> SocketAddr {
         SocketAddr::new(self.address(), 8080)
     }
 
-    /// A server's data folder.
     #[must_use]
     pub fn data(&self, server: usize) -> PathBuf {
         self.lab.data_dir(server)
     }
 
-    /// What a server's guard and node said, over all its boots.
+    /// The log of a server's guard and node, across all its boots.
     #[must_use]
     pub fn log(&self, server: usize) -> PathBuf {
         self.lab.folder().join(format!("{}.log", NAMES[server]))
     }
 
-    /// Starts a server's guard, as init does.
-    ///
-    /// # Errors
-    /// When the server is off.
+    /// Starts a server's guard, as init does. Fails if the server is off.
     pub fn start_guard(&self, server: usize) -> io::Result<()> {
         let log = OpenOptions::new().create(true).append(true).open(self.log(server))?;
         let mut command = self.lab.command(server, "nice")?;
@@ -244,7 +211,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// What a server is started with from the next start on.
+    /// Sets the version that a server runs from its next start.
     pub fn run_as(&self, server: usize, version: Version) {
         self.versions.lock().unwrap_or_else(PoisonError::into_inner)[server] = version;
     }
@@ -253,10 +220,7 @@ impl Cluster {
         self.versions.lock().unwrap_or_else(PoisonError::into_inner)[server].clone()
     }
 
-    /// Waits until a server's guard has ended.
-    ///
-    /// # Errors
-    /// When it has not in time.
+    /// Waits until a server's guard has exited.
     pub fn await_guard_end(&self, server: usize) -> io::Result<()> {
         await_true("end of the guard", || match &mut self.guards()[server] {
             Some(guard) => Ok(guard.try_wait()?.is_some()),
@@ -264,32 +228,23 @@ impl Cluster {
         })
     }
 
-    /// The power goes.
-    ///
-    /// # Errors
-    /// When its cables cannot be pulled.
+    /// Simulates a power loss.
     pub fn power_off(&self, server: usize) -> io::Result<()> {
         self.lab.power_off(server)?;
-        // Only the door-keeper outside is left of it.
+        // Only the wrapper process on the host remains.
         if let Some(mut guard) = self.guards()[server].take() {
             guard.wait()?;
         }
         Ok(())
     }
 
-    /// The power comes back: init starts the guard.
-    ///
-    /// # Errors
-    /// When it is on.
+    /// Powers a server on and starts its guard. Fails if it is already on.
     pub fn power_on(&self, server: usize) -> io::Result<()> {
         self.lab.power_on(server)?;
         self.start_guard(server)
     }
 
-    /// A command of the command line on a server, with its data folder.
-    ///
-    /// # Errors
-    /// When it cannot be run.
+    /// Runs a `tasuki` command on a server, with its data directory.
     pub fn tasuki(&self, server: usize, words: &[&str]) -> io::Result<Output> {
         self.lab
             .command(server, &self.version(server).program)?
@@ -311,41 +266,26 @@ impl Cluster {
         }
     }
 
-    /// The guard process of a server.
-    ///
-    /// # Errors
-    /// When there is none.
     pub fn guard(&self, server: usize) -> io::Result<Process> {
         self.process(server, "guard")
     }
 
-    /// The node process of a server.
-    ///
-    /// # Errors
-    /// When there is none.
     pub fn node(&self, server: usize) -> io::Result<Process> {
         self.process(server, "node")
     }
 
-    /// The service's process on a server.
-    ///
-    /// # Errors
-    /// When there is none.
     pub fn service(&self, server: usize) -> io::Result<Process> {
         self.process(server, "__demo-http")
     }
 
     fn process(&self, server: usize, word: &str) -> io::Result<Process> {
         let mut found = self.lab.processes(server, &["tasuki", word])?;
-        // `--data /…/node` would be a word too; the command stands before or behind it.
+        // `--data /…/node` would match too; the subcommand may come before or after it.
         found.retain(|process| !process.words.iter().any(|it| it == "__run"));
         found.pop().ok_or_else(|| io::Error::other(format!("no {word} runs on {}", NAMES[server])))
     }
 
-    /// The cluster as one of its nodes sees it, the first one that can.
-    ///
-    /// # Errors
-    /// When no node answers.
+    /// The cluster status from the first node that answers.
     pub fn status(&self) -> io::Result<wire::ClusterStatusResponse> {
         let on = (0..self.size()).filter(|server| self.lab.is_on(*server));
         let mut failed = io::Error::other("every server is off");
@@ -359,10 +299,7 @@ impl Cluster {
         Err(failed)
     }
 
-    /// Who owns the group and has it online, and who leads.
-    ///
-    /// # Errors
-    /// When no node knows.
+    /// The server on which the group is online, and the leader.
     pub fn active_and_leader(&self) -> io::Result<(usize, usize)> {
         let status = self.status()?;
         let group = status.groups.iter().find(|group| group.name == GROUP && online(group));
@@ -373,11 +310,8 @@ impl Cluster {
         }
     }
 
-    /// Waits until all servers are up, hear each other on every path, and vote, the group is online,
-    /// and the loss of one more server would be survived: as each of them sees it.
-    ///
-    /// # Errors
-    /// When it does not become so; with what was missing.
+    /// Waits until every server reports that all are up, connected on every path and voting, that the group
+    /// is online, and that one more failure is tolerated. The error says what was missing.
     pub fn await_whole(&self) -> io::Result<()> {
         let began = Instant::now();
         loop {
@@ -403,11 +337,8 @@ impl Cluster {
         }
     }
 
-    /// Waits until all servers are up, hear each other, and vote, and a quorum would survive the loss of one
-    /// more, whether or not another one could take the group: as each of them sees it.
-    ///
-    /// # Errors
-    /// When it does not become so.
+    /// Waits until every server reports that all are up, connected and voting, and that the quorum tolerates
+    /// one more failure, whether or not the group could fail over.
     pub fn await_servers(&self) -> io::Result<()> {
         let quorum = |status: &wire::ClusterStatusResponse| {
             status.survival.as_ref().is_some_and(|survival| survival.survives)
@@ -419,19 +350,13 @@ impl Cluster {
         await_true("all servers with a quorum to spare", || Ok((0..self.size()).all(are)))
     }
 
-    /// What `detect` is now.
-    ///
-    /// # Errors
-    /// When the first server does not answer.
+    /// The current `detect`, according to the first server.
     pub fn detect(&self) -> io::Result<Duration> {
         self.calls.detect(&self.data(0))
     }
 
-    /// Waits until a cluster that sets `detect` itself has come down to the least, and goes by that alone; at most
-    /// [`LIMIT`]. Says what it is then.
-    ///
-    /// # Errors
-    /// When the first server does not answer.
+    /// Waits up to [`LIMIT`] until an automatic `detect` has reached its minimum and no earlier value still
+    /// applies. Returns the value at that point.
     pub fn await_least_detect(&self) -> io::Result<Duration> {
         let began = Instant::now();
         while self.make.automatic && self.detect()? > self.make.least && began.elapsed() < LIMIT {
@@ -441,17 +366,14 @@ impl Cluster {
         self.detect()
     }
 
-    /// After a change of the times, and after its own start, a node waits by the earlier ones for a while.
+    /// After a timing change, and after its own start, a node keeps using the earlier timeouts for a while.
     pub fn await_settled_times(&self) {
         if self.make.automatic {
             std::thread::sleep(Timing::from_detect(self.make.detect).takeover_wait() * 2);
         }
     }
 
-    /// Moves the group, and waits until it is there.
-    ///
-    /// # Errors
-    /// When it does not get there.
+    /// Moves the group and waits for the move to complete.
     pub fn move_to(&self, server: usize) -> io::Result<()> {
         let (active, _) = await_some("an active server", || Ok(self.active_and_leader().ok()))?;
         if active != server {
@@ -463,7 +385,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// The logs' last lines, for a report of what went wrong.
+    /// The last lines of the logs, for a failure report.
     #[must_use]
     pub fn last_words(&self, lines: usize) -> String {
         let last = |server: usize| {
@@ -483,30 +405,24 @@ impl Cluster {
 impl Drop for Cluster {
     fn drop(&mut self) {
         for server in 0..self.size() {
-            // A machine that cannot be switched off now ends with the laboratory.
+            // A machine that cannot be powered off now is removed with the lab.
             let _ = self.power_off(server);
         }
     }
 }
 
-/// The floating address of the group whose home is this server.
+/// The floating IP address of the group whose home is this server.
 #[must_use]
 pub fn floating(home: usize) -> IpAddr {
     floating_v4(u8::try_from(home).unwrap_or(u8::MAX)).into()
 }
 
-/// Waits for a condition, at most [`LIMIT`].
-///
-/// # Errors
-/// Its own, or that it did not come.
+/// Polls a condition for up to [`LIMIT`].
 pub fn await_true(what: &str, mut condition: impl FnMut() -> io::Result<bool>) -> io::Result<()> {
     await_some(what, || Ok(condition()?.then_some(())))
 }
 
-/// Waits for something, at most [`LIMIT`].
-///
-/// # Errors
-/// Its own, or that it did not come.
+/// Polls for a value for up to [`LIMIT`].
 pub fn await_some<T>(what: &str, mut look: impl FnMut() -> io::Result<Option<T>>) -> io::Result<T> {
     let began = Instant::now();
     loop {
@@ -522,7 +438,7 @@ pub fn await_some<T>(what: &str, mut look: impl FnMut() -> io::Result<Option<T>>
 
 fn read(path: &Path) -> String {
     let mut text = Vec::new();
-    // Missing is empty.
+    // A missing file counts as empty.
     let _ = File::open(path).and_then(|mut file| io::Read::read_to_end(&mut file, &mut text));
     String::from_utf8_lossy(&text).into_owned()
 }

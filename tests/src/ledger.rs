@@ -1,5 +1,4 @@
-//! The client of `ledger` (`examples/ledger.rs`), outside the cluster: it remembers what was
-//! acknowledged, and when.
+//! An external client of `examples/ledger.rs` that records which lines were acknowledged, and when.
 
 use std::{
     collections::BTreeSet,
@@ -15,17 +14,14 @@ use std::{
 
 use crate::network::Lab;
 
-/// A server that does not take a connection is tried again after this.
+/// The connection timeout before a retry.
 const CONNECT: Duration = Duration::from_millis(300);
-/// Whoever does not answer within this may have lost its power: the next line is tried.
+/// The response timeout. The server may have lost power, so the client continues with the next line.
 const ANSWER: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(5);
 
-/// Where the service is, for a configuration: an example of this package, so that who installs Tasuki gets one
-/// program.
-///
-/// # Panics
-/// When it is not built.
+/// The path of the service. It is an example so that installing Tasuki yields a single program. Panics if it
+/// is not built.
 #[must_use]
 pub fn program() -> String {
     // target/debug/deps/NAME-HASH
@@ -39,7 +35,7 @@ pub fn program() -> String {
     program.display().to_string()
 }
 
-/// See the module.
+/// A running client.
 pub struct Writer {
     acknowledged: Arc<Mutex<Vec<(Instant, u64)>>>,
     stop: Arc<AtomicBool>,
@@ -47,7 +43,7 @@ pub struct Writer {
 }
 
 impl Writer {
-    /// Begins to write from the laboratory's client.
+    /// Starts writing from the lab's client machine.
     #[must_use]
     pub fn start(lab: Arc<Lab>, target: SocketAddr) -> Self {
         let acknowledged = Arc::new(Mutex::default());
@@ -57,16 +53,13 @@ impl Writer {
         Self { acknowledged, stop, thread: Some(thread) }
     }
 
-    /// How many lines were acknowledged so far.
+    /// The number of acknowledged lines.
     #[must_use]
     pub fn count(&self) -> usize {
         self.lock().len()
     }
 
-    /// Waits until so many more are acknowledged.
-    ///
-    /// # Errors
-    /// When they are not within `limit`.
+    /// Waits up to `limit` for `more` acknowledgements.
     pub fn wait_for(&self, more: usize, limit: Duration) -> io::Result<()> {
         let (began, wanted) = (Instant::now(), self.count() + more);
         while self.count() < wanted {
@@ -78,7 +71,7 @@ impl Writer {
         Ok(())
     }
 
-    /// The longest time without an acknowledgement since then.
+    /// The longest interval without an acknowledgement after `since`.
     #[must_use]
     pub fn longest_gap(&self, since: Instant) -> Duration {
         let all = self.lock();
@@ -88,7 +81,7 @@ impl Writer {
         after.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap_or_default()
     }
 
-    /// What of the first `acknowledged` lines does not stand in the ledger: later ones may have been
+    /// Those of the first `acknowledged` lines that are missing from the ledger. Later lines may have been
     /// acknowledged after it was read.
     #[must_use]
     pub fn missing(&self, ledger: &str, acknowledged: usize) -> Vec<u64> {

@@ -1,4 +1,4 @@
-//! The harness of Tasuki's own tests.
+//! Tasuki's test harness.
 
 pub mod booted;
 pub mod browser;

@@ -1,9 +1,8 @@
-//! A laboratory of whole machines: servers, each with network, processes and boots of its own, on
-//! two switches (interconnect and public), and a client on the public one. Cables can be cut,
-//! switches can lose frames, machines can lose their power.
+//! The lab: servers with their own network, processes and boots, on two switches (interconnect and public),
+//! and a client on the public one. Tests can take links down, drop frames and cut power.
 //!
-//! Everything is in namespaces without names, so several laboratories can run side by side, and
-//! the kernel removes all of it when the test ends, however it ends. Needs root and iproute2.
+//! Everything lives in anonymous namespaces, so labs can run concurrently and the kernel cleans up however
+//! the test ends. Needs root and iproute2.
 
 pub mod holders;
 pub mod line;
@@ -40,10 +39,8 @@ pub enum Network {
 }
 
 impl Network {
-    /// Both.
     pub const ALL: [Self; 2] = [Self::Interconnect, Self::Public];
 
-    /// The interface's name.
     #[must_use]
     pub fn interface(self) -> &'static str {
         match self {
@@ -75,10 +72,10 @@ pub fn floating_v6(n: u8) -> Ipv6Addr {
     Ipv6Addr::new(0xfd77, 0, 0, 0, 0, 0, 1, u16::from(n))
 }
 
-/// See the module.
+/// The machines and switches of one test.
 #[derive(Debug)]
 pub struct Lab {
-    // Fields are dropped in this order: first the servers, last the folder.
+    // Field order is drop order: servers first, the directory last.
     servers: Vec<Server>,
     client: Machine,
     hub: Machine,
@@ -88,7 +85,7 @@ pub struct Lab {
 #[derive(Debug)]
 struct Server {
     name: String,
-    /// The first process of its machine; 0: switched off.
+    /// The pid of the machine's init; 0 while it is off.
     init: AtomicI32,
     state: Mutex<Power>,
 }
@@ -101,7 +98,7 @@ struct Power {
 }
 
 impl Lab {
-    /// Why there can be no laboratory here, if so.
+    /// Why this host cannot run a lab, if it cannot.
     #[must_use]
     pub fn impossible() -> Option<String> {
         if !nix::unistd::geteuid().is_root() {
@@ -126,10 +123,7 @@ impl Lab {
         }
     }
 
-    /// Builds the networks and switches all servers on. Nothing of Tasuki runs yet.
-    ///
-    /// # Errors
-    /// When something cannot be built.
+    /// Creates the networks and powers all servers on, without starting Tasuki.
     pub fn start(names: &[&str]) -> io::Result<Self> {
         let folder = tempfile::Builder::new().prefix("tasuki-lab-").tempdir()?;
         let hub = Machine::switch_on(None)?;
@@ -158,7 +152,6 @@ impl Lab {
         Ok(lab)
     }
 
-    /// How many servers there are.
     #[must_use]
     pub fn size(&self) -> usize {
         self.servers.len()
@@ -176,34 +169,30 @@ impl Lab {
         self.servers.iter().position(|server| server.name == name)
     }
 
-    /// The laboratory's folder; removed with it.
+    /// The lab's directory, which is removed with it.
     #[must_use]
     pub fn folder(&self) -> &Path {
         self.folder.path()
     }
 
-    /// A server's folder for what survives a boot.
+    /// A server's persistent data directory.
     #[must_use]
     pub fn data_dir(&self, server: usize) -> PathBuf {
         self.folder.path().join(self.name(server)).join("data")
     }
 
-    /// A server's folder for what is of one boot: emptied when it is switched on.
+    /// A server's runtime directory, which is emptied at each boot.
     #[must_use]
     pub fn run_dir(&self, server: usize) -> PathBuf {
         self.folder.path().join(self.name(server)).join("run")
     }
 
-    /// The outside client's machine.
     #[must_use]
     pub fn client(&self) -> &Machine {
         &self.client
     }
 
-    /// Switches a server on: a new boot with all cables in, the disk as it was left.
-    ///
-    /// # Errors
-    /// When it is on, or cannot be built.
+    /// Boots a server with all links up and its disk unchanged. Fails if it is already on.
     pub fn power_on(&self, server: usize) -> io::Result<()> {
         let mut power = self.power(server);
         if power.machine.is_some() {
@@ -214,7 +203,7 @@ impl Lab {
         let machine = Machine::switch_on(Some(&boot_id))?;
         for network in Network::ALL {
             let (interface, port) = (network.interface(), port(server, network, power.boots));
-            // The hardware address stays that of the server, as it does in reality.
+            // The MAC address survives a reboot, as on real hardware.
             self.hub.ip(&format!(
                 "link add {port} type veth peer name {interface} address {} netns {}\n\
                  link set {port} master {interface} up\n",
@@ -235,17 +224,14 @@ impl Lab {
         Ok(())
     }
 
-    /// A power loss: nothing on the server says anything any more, then nothing of it is left but
-    /// its disk. Off already is fine.
-    ///
-    /// # Errors
-    /// When its cables cannot be pulled.
+    /// Simulates a power loss: the server falls silent first, then everything but its disk is destroyed.
+    /// Idempotent.
     pub fn power_off(&self, server: usize) -> io::Result<()> {
         let mut power = self.power(server);
         if power.machine.is_none() {
             return Ok(());
         }
-        // The kernel's part of a dead machine lives on for some milliseconds, and would answer.
+        // A dead machine's network stack survives for some milliseconds and would still answer.
         let lines =
             Network::ALL.map(|network| format!("link set {} down\n", port(server, network, power.boots)));
         self.hub.ip(&lines.concat())?;
@@ -254,58 +240,39 @@ impl Lab {
         Ok(())
     }
 
-    /// Whether a server is switched on.
     #[must_use]
     pub fn is_on(&self, server: usize) -> bool {
         self.power(server).machine.is_some()
     }
 
-    /// Pulls one cable: the link is gone on both ends.
-    ///
-    /// # Errors
-    /// When the server is off.
+    /// Takes links down; both ends lose the carrier.
     pub fn cut(&self, server: usize, networks: &[Network]) -> io::Result<()> {
         self.ports(server, networks, |port, _| format!("link set {port} down\n"))
     }
 
-    /// Lets the switch lose everything from and to the server: the link stays.
-    ///
-    /// # Errors
-    /// When the server is off.
+    /// Makes the switch drop all frames from and to the server; the link stays up.
     pub fn black_hole(&self, server: usize, networks: &[Network]) -> io::Result<()> {
         self.ports(server, networks, |port, _| format!("link set {port} nomaster\n"))
     }
 
-    /// Undoes both.
-    ///
-    /// # Errors
-    /// When the server is off.
+    /// Undoes `cut` and `black_hole`.
     pub fn heal(&self, server: usize, networks: &[Network]) -> io::Result<()> {
         self.ports(server, networks, |port, switch| format!("link set {port} master {switch} up\n"))
     }
 
-    /// A command that runs on a server; see [`Machine::command`].
-    ///
-    /// # Errors
-    /// When the server is off.
+    /// A command that runs on a server; see [`Machine::command`]. Fails if the server is off.
     pub fn command(&self, server: usize, program: impl AsRef<std::ffi::OsStr>) -> io::Result<Command> {
         self.with_machine(server, |machine| machine.command(program))
     }
 
-    /// Runs a command line on a server, until it has ended and nobody holds its output open any more.
-    ///
-    /// # Errors
-    /// When the server is off, or there is no such program.
+    /// Runs a command on a server until it has exited and its output is closed.
     pub fn run(&self, server: usize, words: &[&str]) -> io::Result<Output> {
         let (program, arguments) = words.split_first().ok_or_else(|| io::Error::other("no program given"))?;
         self.command(server, program)?.args(arguments).output()
     }
 
-    /// The processes on a server whose command line has all these words, each as a whole word of
-    /// it or as the last part of a path.
-    ///
-    /// # Errors
-    /// When the server is off.
+    /// The processes on a server whose command line contains all `words`, each as a whole argument or as the
+    /// last component of a path.
     pub fn processes(&self, server: usize, words: &[&str]) -> io::Result<Vec<Process>> {
         let mut all = self.with_machine(server, Machine::processes)??;
         let is = |had: &String, wanted: &str| had == wanted || had.ends_with(&format!("/{wanted}"));
@@ -315,10 +282,6 @@ impl Lab {
         Ok(all)
     }
 
-    /// Calls `work` with a server's machine.
-    ///
-    /// # Errors
-    /// When the server is off.
     pub fn with_machine<T>(&self, server: usize, work: impl FnOnce(&Machine) -> T) -> io::Result<T> {
         match &self.power(server).machine {
             Some(machine) => Ok(work(machine)),
@@ -351,7 +314,7 @@ impl Lab {
         io::Error::other(format!("{} is switched off", self.name(server)))
     }
 
-    /// The file that names this boot, and an empty run folder.
+    /// Creates the boot ID file and an empty runtime directory.
     fn boot_id(&self, server: usize, boot: u32) -> io::Result<PathBuf> {
         match fs::remove_dir_all(self.run_dir(server)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
@@ -373,8 +336,8 @@ impl Drop for Lab {
     }
 }
 
-/// Removes where the guard of this data folder keeps its control groups; they outlive processes. What a guard
-/// that had to be killed has left there ends first.
+/// Removes the cgroups of the guard with this data directory, which outlive its processes. First kills
+/// whatever a killed guard left in them.
 pub(crate) fn remove_groups_of(data: &Path) {
     if let Ok(folder) = fs::metadata(data) {
         let name = format!("tasuki/{:x}-{:x}", folder.dev(), folder.ino());
@@ -388,7 +351,7 @@ pub(crate) fn remove_groups_of(data: &Path) {
     }
 }
 
-/// Removes a control group with those below it; those that are not there are fine.
+/// Removes a cgroup and its descendants, if they exist.
 fn remove_groups(group: &Path) {
     if !group.join("cgroup.procs").exists() {
         return;
@@ -401,8 +364,8 @@ fn remove_groups(group: &Path) {
     let _ = fs::remove_dir(group);
 }
 
-/// The switch's port for one cable of one boot. The kernel takes a dead machine's cables away a
-/// little later, so the next boot's have other names.
+/// The switch port of one link in one boot. The kernel removes a dead machine's links with a delay, so each
+/// boot uses new names.
 fn port(server: usize, network: Network, boot: u32) -> String {
     let network = if network == Network::Public { 'p' } else { 'i' };
     format!("{network}{server}b{boot}")

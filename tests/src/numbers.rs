@@ -1,26 +1,25 @@
-//! Measured times as a report shows them.
+//! Statistics and formatting for measured durations.
 
 use std::{fmt, time::Duration};
 
-/// Some measurements of one thing.
+/// Samples of one measurement.
 #[derive(Clone, Debug, Default)]
 pub struct Times(Vec<Duration>);
 
 impl Times {
-    /// In any order.
+    /// Accepts samples in any order.
     #[must_use]
     pub fn new(mut times: Vec<Duration>) -> Self {
         times.sort();
         Self(times)
     }
 
-    /// How many there are.
     #[must_use]
     pub fn count(&self) -> usize {
         self.0.len()
     }
 
-    /// The one that `share` of all (0 to 1) do not exceed.
+    /// The sample that `share` (0 to 1) of all samples do not exceed.
     #[must_use]
     pub fn quantile(&self, share: f64) -> Option<Duration> {
         let last = self.0.len().checked_sub(1)?;
@@ -29,7 +28,6 @@ impl Times {
         self.0.get(at.min(last)).copied()
     }
 
-    /// The middle one.
     #[must_use]
     pub fn median(&self) -> Option<Duration> {
         self.quantile(0.5)
@@ -44,7 +42,7 @@ impl fmt::Display for Times {
     }
 }
 
-/// Milliseconds, with as many digits as mean something.
+/// Formats milliseconds with only the significant digits.
 #[must_use]
 pub fn ms(time: Duration) -> String {
     let ms = time.as_secs_f64() * 1e3;

@@ -1,5 +1,4 @@
-//! Clusters of processes on loopback addresses, without root: the real guard and node of each
-//! server, in a folder that goes when the test ends.
+//! Unprivileged clusters on loopback addresses: each server's real guard and node, in a temporary directory.
 
 use std::{
     collections::BTreeMap,
@@ -22,24 +21,21 @@ use crate::{
     network,
 };
 
-/// Where nodes listen.
+/// The port on which nodes listen.
 const PORT: u16 = 29001;
-/// How long a guard may take to stop what runs.
+/// How long a guard may take to stop its resources.
 const FAREWELL: Duration = Duration::from_secs(5);
 
-/// A third of the loopback network that nobody uses: 127.N.0.0/16.
+/// An unused part of the loopback network: 127.N.0.0/16.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Subnet(u8);
 
 impl Subnet {
-    /// One that no other test has, nor anybody else.
-    ///
-    /// # Errors
-    /// When there is none left.
+    /// Finds a subnet that no other test or process uses.
     pub fn free() -> io::Result<Self> {
         static NEXT: AtomicU8 = AtomicU8::new(0);
         for _ in 0..100 {
-            // Test binaries run side by side: each begins somewhere else.
+            // Test binaries run concurrently, so each starts at a different offset.
             let begin = std::process::id() % 100;
             let n = (begin + u32::from(NEXT.fetch_add(1, Ordering::Relaxed))) % 100 + 100;
             let subnet = Self(u8::try_from(n).unwrap_or(u8::MAX));
@@ -63,14 +59,12 @@ impl Subnet {
         Ipv4Addr::new(127, self.0, 2, last).into()
     }
 
-    /// The floating address.
     #[must_use]
     pub fn floating(self) -> IpAddr {
         self.public(100)
     }
 
-    /// A configuration for three servers with one group: its floating address, and `resources` as
-    /// more of them.
+    /// A configuration for three servers with one group: a floating IP address and `resources`.
     #[must_use]
     pub fn config(self, cluster: &str, resources: &str) -> String {
         let n = self.0;
@@ -119,10 +113,7 @@ address = "{}"
     }
 }
 
-/// The demonstration service as a resource.
-///
-/// # Errors
-/// When the program is not built.
+/// The demo service as a resource. Fails if the binary is not built.
 pub fn web(subnet: Subnet) -> io::Result<String> {
     Ok(format!(
         "[[group.resource]]\nname = \"web\"\ntype = \"exec\"\n\
@@ -133,7 +124,7 @@ pub fn web(subnet: Subnet) -> io::Result<String> {
     ))
 }
 
-/// One server: its folder, and its guard while it runs.
+/// A server: its data directory, and its guard while that runs.
 pub struct Server {
     name: String,
     data: PathBuf,
@@ -142,49 +133,37 @@ pub struct Server {
 }
 
 impl Server {
-    /// A server of this name with a data folder that is made when it is first used.
+    /// The data directory is created on first use.
     #[must_use]
     pub fn new(name: &str, data: PathBuf) -> Self {
         Self { name: name.to_owned(), data, guard: None, settings: Vec::new() }
     }
 
-    /// What else stands in its environment, as in `/etc/default/tasuki`, from its next start on.
+    /// Sets an environment variable from the next start, as `/etc/default/tasuki` would.
     pub fn set(&mut self, variable: &'static str, value: &str) {
         self.settings.push((variable, value.to_owned()));
     }
 
-    /// Its name.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Its data folder.
     #[must_use]
     pub fn data(&self) -> &Path {
         &self.data
     }
 
-    /// Runs a command of the command line with its data folder, to its end.
-    ///
-    /// # Errors
-    /// When it cannot be run.
+    /// Runs a `tasuki` command with the server's data directory.
     pub fn tasuki(&self, words: &[&str]) -> io::Result<Output> {
         tasuki(&self.data, words)
     }
 
-    /// Starts its guard.
-    ///
-    /// # Errors
-    /// When it cannot be started.
     pub fn start(&mut self) -> io::Result<()> {
         self.start_by(&program()?)
     }
 
-    /// The same by another file of the program.
-    ///
-    /// # Errors
-    /// When it cannot be started.
+    /// Starts the guard from another binary.
     pub fn start_by(&mut self, program: &Path) -> io::Result<()> {
         let log = OpenOptions::new().create(true).append(true).open(self.log_file())?;
         let mut command = Command::new(program);
@@ -195,14 +174,14 @@ impl Server {
         Ok(())
     }
 
-    /// Its guard's process, while it runs.
+    /// The guard's pid, while it runs.
     #[must_use]
     pub fn guard(&self) -> Option<Pid> {
         let id = self.guard.as_ref().map(Child::id)?;
         i32::try_from(id).ok().map(Pid::from_raw)
     }
 
-    /// Its node's process, while there is one.
+    /// The node's pid, while it runs.
     #[must_use]
     pub fn node(&self) -> Option<Pid> {
         let guard = self.guard()?;
@@ -212,15 +191,12 @@ impl Server {
             .map(|(pid, _)| pid)
     }
 
-    /// Stops everything at once, as an impatient init does, and waits for the end.
-    ///
-    /// # Errors
-    /// When the guard cannot be waited for.
+    /// Stops everything immediately and waits for the guard to exit.
     pub fn stop(&mut self) -> io::Result<()> {
         let (Some(pid), Some(mut guard)) = (self.guard(), self.guard.take()) else { return Ok(()) };
         let began = Instant::now();
         while guard.try_wait()?.is_none() {
-            // Asked twice it does not wait for the node; asked late, it is killed.
+            // After a second signal the guard does not wait for the node. If it takes too long, it is killed.
             let late = began.elapsed() > FAREWELL;
             let _ended_just_now = kill(pid, if late { Signal::SIGKILL } else { Signal::SIGTERM });
             std::thread::sleep(Duration::from_millis(20));
@@ -228,7 +204,7 @@ impl Server {
         Ok(())
     }
 
-    /// What its guard and node have said.
+    /// The log of the guard and the node.
     #[must_use]
     pub fn log(&self) -> String {
         fs::read_to_string(self.log_file()).unwrap_or_default()
@@ -241,54 +217,43 @@ impl Server {
 
 impl Drop for Server {
     fn drop(&mut self) {
-        // Nobody is left to tell.
+        // Errors cannot be reported from `drop`.
         let _ = self.stop();
         network::remove_groups_of(&self.data);
     }
 }
 
-/// Three servers on one part of the loopback network.
+/// Three servers on one loopback subnet.
 pub struct Trio {
-    /// The servers.
     pub servers: Vec<Server>,
-    /// Where they are.
     pub subnet: Subnet,
-    /// The way to their nodes.
+    /// The gRPC client for the nodes.
     pub calls: Calls,
     folder: tempfile::TempDir,
 }
 
 impl Trio {
-    /// Three servers of which nothing is made yet.
-    ///
-    /// # Errors
-    /// When there is no place for them.
+    /// Allocates three servers without initialising them.
     pub fn new() -> io::Result<Self> {
         let folder = tempfile::Builder::new().prefix("tasuki-processes-").tempdir()?;
         let servers = SERVERS.iter().map(|name| Server::new(name, folder.path().join(name))).collect();
         Ok(Self { servers, subnet: Subnet::free()?, calls: Calls::new()?, folder })
     }
 
-    /// The folder of the data folders.
+    /// The parent of the data directories.
     #[must_use]
     pub fn folder(&self) -> &Path {
         self.folder.path()
     }
 
-    /// Writes a file beside the data folders.
-    ///
-    /// # Errors
-    /// When it cannot be written.
+    /// Writes a file next to the data directories.
     pub fn file(&self, name: &str, text: &str) -> io::Result<String> {
         let path = self.folder.path().join(name);
         fs::write(&path, text)?;
         Ok(path.to_string_lossy().into_owned())
     }
 
-    /// Makes a cluster of the first server and starts it.
-    ///
-    /// # Errors
-    /// When it does not come up.
+    /// Initialises a cluster on the first server and starts it.
     pub fn found(&mut self, config: &str) -> io::Result<()> {
         let file = self.file("cluster.toml", config)?;
         succeeded(&self.servers[0].tasuki(&["cluster", "init", "--config", &file, "--server", SERVERS[0]])?)?;
@@ -296,18 +261,12 @@ impl Trio {
         self.token("").map(drop)
     }
 
-    /// A token from the first server, as soon as it gives one.
-    ///
-    /// # Errors
-    /// When it gives none in time.
+    /// Waits until the first server issues a join token.
     pub fn token(&self, server: &str) -> io::Result<String> {
         crate::hosts::await_some("a token", || Ok(self.calls.token(self.servers[0].data(), server).ok()))
     }
 
-    /// Makes and starts all three.
-    ///
-    /// # Errors
-    /// When they do not come up.
+    /// Initialises and starts all three servers.
     pub fn found_all(&mut self, config: &str) -> io::Result<()> {
         self.found(config)?;
         for (at, name) in SERVERS.iter().enumerate().skip(1) {
@@ -320,10 +279,7 @@ impl Trio {
         self.await_whole()
     }
 
-    /// Waits until every server is up, as each of them sees it, and the group is online.
-    ///
-    /// # Errors
-    /// When that does not come.
+    /// Waits until every server reports that all are up and the group is online.
     pub fn await_whole(&self) -> io::Result<()> {
         let began = Instant::now();
         loop {
@@ -340,18 +296,12 @@ impl Trio {
     }
 }
 
-/// Runs a command of the command line to its end.
-///
-/// # Errors
-/// When it cannot be run.
+/// Runs a `tasuki` command to completion.
 pub fn tasuki(data: &Path, words: &[&str]) -> io::Result<Output> {
     Command::new(program()?).arg("--data").arg(data).args(words).stdin(Stdio::null()).output()
 }
 
-/// What a command said, if it went well.
-///
-/// # Errors
-/// What it said otherwise.
+/// The output of a command, as an error if it failed.
 pub fn succeeded(output: &Output) -> io::Result<String> {
     match output.status.success() {
         true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
@@ -359,10 +309,7 @@ pub fn succeeded(output: &Output) -> io::Result<String> {
     }
 }
 
-/// Every file under a folder with its content, but for what a running node changes all the time.
-///
-/// # Errors
-/// When a file cannot be read.
+/// The content of every file under a directory, except those that a running node changes constantly.
 pub fn content(folder: &Path) -> io::Result<BTreeMap<PathBuf, Vec<u8>>> {
     let mut found = BTreeMap::new();
     let mut folders = vec![folder.to_owned()];
@@ -380,7 +327,7 @@ pub fn content(folder: &Path) -> io::Result<BTreeMap<PathBuf, Vec<u8>>> {
     Ok(found)
 }
 
-/// The processes that a process has started, with their command lines.
+/// The children of a process, with their command lines.
 #[must_use]
 pub fn children(parent: Pid) -> Vec<(Pid, Vec<String>)> {
     let threads = fs::read_dir(format!("/proc/{parent}/task")).into_iter().flatten().flatten();

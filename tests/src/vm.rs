@@ -1,5 +1,5 @@
-//! Virtual machines in QEMU, by software: for what only a machine of its own can show, a reset above
-//! all. See `tests/vm/README.md`.
+//! Emulated QEMU virtual machines, for behaviour that needs its own kernel, above all a reset. See
+//! `tests/vm/README.md`.
 
 mod live;
 mod pair;
@@ -24,46 +24,41 @@ pub use self::{
 use self::watch::LIMIT;
 use crate::hosts::programs;
 
-/// What building and booting call, besides what every system has.
+/// The non-standard tools needed to build and boot.
 const NEEDED: [&str; 7] =
     ["qemu-system-x86_64", "busybox", "cpio", "depmod", "modprobe", "dpkg-deb", "apt-get"];
-/// Who builds at the same time is waited for this long.
+/// The timeout for waiting on a concurrent build.
 const BUILDING: Duration = Duration::from_secs(120);
 
-/// What a machine needs to boot, built once.
+/// The boot files, built once.
 #[derive(Clone, Debug)]
 pub struct Kit {
     dir: PathBuf,
 }
 
-/// What a machine is made of.
+/// The specification of a virtual machine.
 #[derive(Clone, Debug)]
 pub struct Machine {
     /// The scenario that runs in it.
     pub scenario: String,
     /// Programs in its `/bin`, with the libraries that they need.
     pub programs: Vec<PathBuf>,
-    /// Files in its `/`, by name, with what is in them.
+    /// Files in its `/`: name and content.
     pub files: Vec<(String, String)>,
-    /// Files that are its disks, in this order.
+    /// Its disk images, in order.
     pub disks: Vec<PathBuf>,
-    /// Its power is cut at so many lines of the console that begin so.
+    /// Cuts the power once this many console lines have started with this prefix.
     pub cut: Option<(String, usize)>,
 }
 
 impl Kit {
-    /// Finds or builds it, in `TASUKI_VM_DIR` or else in `place`.
-    ///
-    /// # Errors
-    /// Why there are no virtual machines here.
+    /// Finds or builds the kit, in `TASUKI_VM_DIR` or else in `place`. The error says why this host cannot
+    /// run virtual machines.
     pub fn new(place: &Path) -> Result<Self, String> {
         Self::with(place, "vm", &[])
     }
 
-    /// The same in a folder of its own, with more of the kernel's modules.
-    ///
-    /// # Errors
-    /// As [`Kit::new`].
+    /// Like [`Kit::new`], in a separate directory and with extra kernel modules.
     pub fn with(place: &Path, name: &str, modules: &[&str]) -> Result<Self, String> {
         let missing: Vec<&str> = NEEDED.into_iter().filter(|name| !is_there(name)).collect();
         if !missing.is_empty() {
@@ -77,7 +72,7 @@ impl Kit {
         Ok(kit)
     }
 
-    /// Builds under a lock: test binaries run side by side.
+    /// Builds under a lock, because test binaries run concurrently.
     fn build(&self, modules: &[&str]) -> Result<(), String> {
         let error = |error: io::Error| error.to_string();
         let mut file = fs::File::create(self.dir.join("lock")).map_err(error)?;
@@ -105,10 +100,8 @@ impl Kit {
         Err(format!("the kernel cannot be had: {}", said.lines().last().unwrap_or_default()))
     }
 
-    /// Boots one machine with Tasuki and a scenario, and watches it to its end.
-    ///
-    /// # Errors
-    /// When it cannot be started, or neither resets nor ends.
+    /// Boots a machine with Tasuki and a scenario, and records it until it ends. Fails if it neither resets
+    /// nor finishes.
     pub fn run(&self, scenario: &str) -> Result<Seen, String> {
         let programs = programs().map_err(|error| error.to_string())?;
         self.run_machine(&Machine {
@@ -120,18 +113,12 @@ impl Kit {
         })
     }
 
-    /// Boots this machine, and watches it to its end.
-    ///
-    /// # Errors
-    /// As [`Kit::run`].
+    /// Like [`Kit::run`], for the given machine.
     pub fn run_machine(&self, machine: &Machine) -> Result<Seen, String> {
         self.run_and_tell(machine, &mut |_, _| {})
     }
 
-    /// The same, and tells of every line of the console as soon as it is there, and when that is.
-    ///
-    /// # Errors
-    /// As [`Kit::run`].
+    /// Like [`Kit::run_machine`], and reports each console line with its time as it appears.
     pub fn run_and_tell(
         &self,
         machine: &Machine,
@@ -144,11 +131,8 @@ impl Kit {
         watch::watch(child, began, LIMIT, machine.cut.as_ref(), &AtomicBool::new(false), tell)
     }
 
-    /// Boots this machine, and watches it to its end. Its time goes on as soon as it has nothing to do: who waits in it for
-    /// minutes is waited for much shorter. It is a time of its own, so no cable leads out.
-    ///
-    /// # Errors
-    /// As [`Kit::run`].
+    /// Like [`Kit::run_machine`], but the guest clock skips idle time, so long waits are quick. The machine
+    /// has no network, because its clock is not the host's.
     pub fn run_ahead(&self, machine: &Machine) -> Result<Seen, String> {
         let folder = tempfile::tempdir().map_err(|error| error.to_string())?;
         let first = self.pack(machine, folder.path())?;
@@ -158,7 +142,7 @@ impl Kit {
         watch::watch(child, began, LIMIT * 4, None, &AtomicBool::new(false), &mut |_, _| {})
     }
 
-    /// Packs a machine's first file system into this folder.
+    /// Packs a machine's initramfs into this directory.
     fn pack(&self, machine: &Machine, folder: &Path) -> Result<PathBuf, String> {
         let error = |error: io::Error| error.to_string();
         let scenario = &machine.scenario;
@@ -186,21 +170,21 @@ impl Kit {
         }
     }
 
-    /// Starts it, with more of QEMU's words.
+    /// Starts QEMU with extra arguments.
     fn boot(&self, first: &Path, disks: &[PathBuf], more: &[String]) -> io::Result<Child> {
         self.command(first, disks, more).stdin(Stdio::null()).spawn()
     }
 
     fn command(&self, first: &Path, disks: &[PathBuf], more: &[String]) -> Command {
-        // What the machine has not written to its disk is gone with its power; what this machine has in
-        // its own cache is not, and two machines with one disk share it. Each of them would lock the disk.
+        // A power loss drops the guest's unwritten data but not the host's cache, which two machines with one
+        // disk share. Each of them would lock the image.
         let disks = disks.iter().map(|disk| {
             let file = format!("file.driver=file,file.filename={},file.locking=off", disk.display());
             format!("{file},if=virtio,format=raw,cache=unsafe")
         });
         let mut qemu = Command::new("qemu-system-x86_64");
         qemu.args(disks.flat_map(|disk| ["-drive".to_owned(), disk]))
-            // A reset ends QEMU. So does switching off, but before that the scenario says that it ended.
+            // A reset ends QEMU. So does a power-off, but the scenario announces that first.
             .arg("-no-reboot")
             .args(["-accel", "tcg", "-machine", "q35", "-cpu", "max,cx16=off", "-smp", "1"])
             .args(["-m", "768"])

@@ -1,4 +1,4 @@
-//! What a client's samples say: outages, and answers that should not have been.
+//! Analyses a client's samples for outages and overlapping service instances.
 
 use std::{
     collections::BTreeMap,
@@ -8,29 +8,28 @@ use std::{
 
 use super::{Answer, Sample};
 
-/// All samples of a client, by the time they were asked.
+/// All samples of a client, ordered by request time.
 #[derive(Clone, Debug, Default)]
 pub struct History {
     samples: Vec<Sample>,
 }
 
-/// A time without an answer.
+/// An interval without a response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Gap {
-    /// The end of the last good answer before.
+    /// The end of the last good response before the gap.
     pub from: Instant,
-    /// The end of the first good answer after.
+    /// The end of the first good response after it.
     pub to: Instant,
-    /// Who gave the last answer before.
+    /// The last response before the gap.
     pub before: Answer,
-    /// Who gave the first one after.
+    /// The first response after it.
     pub after: Answer,
-    /// Questions asked in between that were not answered.
+    /// Failed requests during the gap.
     pub failed: usize,
 }
 
 impl Gap {
-    /// How long it was.
     #[must_use]
     pub fn length(&self) -> Duration {
         self.to - self.from
@@ -49,46 +48,42 @@ impl fmt::Display for Gap {
     }
 }
 
-/// Answers of an older instance of the service, asked for after a newer one had answered.
+/// An older service instance answered requests that were sent after a newer one had answered.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Overlap {
-    /// The older.
     pub old: Answer,
-    /// The newer.
     pub new: Answer,
-    /// From the newer one's first answer to the last question that the older one answered.
+    /// From the newer instance's first response to the last request that the older one answered.
     pub length: Duration,
 }
 
 impl History {
-    /// Orders the samples.
     #[must_use]
     pub fn new(mut samples: Vec<Sample>) -> Self {
         samples.sort_by_key(|sample| sample.asked);
         Self { samples }
     }
 
-    /// All samples.
     #[must_use]
     pub fn samples(&self) -> &[Sample] {
         &self.samples
     }
 
-    /// The outage that a fault at `fault` brought: the longest gap that ends after it and begins
-    /// before `until`. `None` when there was no answer before, or none after.
+    /// The outage caused by a fault at `fault`: the longest gap that ends after it and begins before `until`.
+    /// `None` if no response precedes or follows it.
     #[must_use]
     pub fn outage(&self, fault: Instant, until: Instant) -> Option<Gap> {
         let gaps = self.gaps();
         gaps.into_iter().filter(|gap| gap.to >= fault && gap.from <= until).max_by_key(Gap::length)
     }
 
-    /// The longest time without an answer.
+    /// The longest interval without a response.
     #[must_use]
     pub fn longest_gap(&self) -> Option<Gap> {
         self.gaps().into_iter().max_by_key(Gap::length)
     }
 
-    /// The times between one good answer and the next.
+    /// The intervals between consecutive good responses.
     #[must_use]
     pub fn gaps(&self) -> Vec<Gap> {
         let mut good: Vec<(&Sample, &Answer)> = self
@@ -114,27 +109,28 @@ impl History {
         good.windows(2).filter_map(gap).collect()
     }
 
-    /// How many questions were not answered.
+    /// The number of failed requests.
     #[must_use]
     pub fn failed(&self) -> usize {
         self.samples.iter().filter(|sample| sample.outcome.is_err()).count()
     }
 
-    /// Every instance of the service that answered, with the number of its answers, oldest first.
+    /// Every service instance that answered, with its response count, oldest first.
     #[must_use]
     pub fn answered(&self) -> Vec<(Answer, usize)> {
         self.spans().into_iter().map(|(answer, span)| (answer, span.count)).collect()
     }
 
-    /// Where two instances answered at one time. Coming back to a server is no overlap: the service
-    /// is another process then.
+    /// Periods in which two instances answered. A return to an earlier server is not an overlap, because the
+    /// service is then a new process.
     #[must_use]
     pub fn overlaps(&self) -> Vec<Overlap> {
         let spans = self.spans();
         let mut overlaps = Vec::new();
         for (n, (old, older)) in spans.iter().enumerate() {
             for (new, newer) in &spans[n + 1..] {
-                // What was asked before the newer one's first answer may have been answered before it.
+                // A request sent before the newer instance's first response may also have been answered
+                // before it.
                 let length = older.last_asked.saturating_duration_since(newer.first_ended);
                 if !length.is_zero() {
                     overlaps.push(Overlap { old: old.clone(), new: new.clone(), length });
@@ -161,7 +157,7 @@ impl History {
     }
 }
 
-/// The answers of one instance.
+/// The responses of one instance.
 struct Span {
     first_ended: Instant,
     last_asked: Instant,
@@ -174,7 +170,7 @@ mod tests {
 
     use super::*;
 
-    /// Each: when asked (ms), who answered 1 ms later, or `-`.
+    /// Each sample is the request time in ms and the instance that answered 1 ms later, or `-`.
     fn history(samples: &[(u64, &str)]) -> (Instant, History) {
         let start = Instant::now();
         let sample = |(at, who): &(u64, &str)| {

@@ -1,5 +1,5 @@
-//! What the cluster's figures stand beside, on the same machines and by the same client: keepalived, which moves an
-//! address without a quorum, and two threads that do nothing but exchange datagrams.
+//! Baselines for the cluster's benchmarks, on the same machines and with the same client: keepalived, which
+//! moves an address without a quorum, and two threads that only exchange datagrams.
 
 use std::{
     fs, io,
@@ -17,16 +17,13 @@ use crate::{
     network::{Lab, Network},
 };
 
-/// Whether keepalived is installed.
 #[must_use]
 pub fn has_keepalived() -> bool {
     Command::new("keepalived").arg("--version").output().is_ok()
 }
 
-/// The outage when the server that has keepalived's address loses its power. The service runs everywhere already.
-///
-/// # Errors
-/// When the machines cannot be built, or nobody answers.
+/// The outage when the server that holds keepalived's address loses power. The service already runs on every
+/// server.
 pub fn keepalived(advert: Duration) -> io::Result<Duration> {
     let lab = Lab::start(&SERVERS)?;
     let mut started = Vec::new();
@@ -36,7 +33,7 @@ pub fn keepalived(advert: Duration) -> io::Result<Duration> {
     let client = Client::start(lab.client(), SocketAddr::new(floating(0), 8080), Pace::default())?;
     let silence = || io::Error::other("nobody answers at keepalived's address");
     client.wait_for(LIMIT, |answer| answer.server == SERVERS[0]).ok_or_else(silence)?;
-    // Until all have heard it, and at no particular moment between two advertisements.
+    // Wait until all servers have heard it, then for a random point between two advertisements.
     thread::sleep(advert * 4 + super::round::any_of(advert));
     let struck = Instant::now();
     lab.power_off(0)?;
@@ -68,11 +65,8 @@ fn serve(lab: &Lab, server: usize, advert: Duration) -> io::Result<[Child; 2]> {
     Ok([start(&mut service)?, start(&mut daemon)?])
 }
 
-/// What it costs a thread to send a datagram to another machine at each beat and wait for the answer: the share of one
-/// core, in percent. No lease is renewed for less.
-///
-/// # Errors
-/// When one of the first two machines is off, or a datagram is lost.
+/// The CPU cost, in percent of one core, of one datagram round trip per heartbeat interval between the first
+/// two machines. This is the lower bound for lease renewal. Fails if a datagram is lost.
 pub fn bare_beats(lab: &Lab, beat: Duration, count: u32) -> io::Result<f64> {
     let socket = |server: usize| -> io::Result<UdpSocket> {
         let bind = || UdpSocket::bind((Network::Interconnect.address(server), 0));

@@ -1,5 +1,5 @@
-//! Where the time of a failover goes, from the events of the servers that live on. Their boot clock
-//! is one clock in a laboratory.
+//! Splits a failover's duration into phases, using the events of the surviving servers. All lab machines
+//! share one boot clock.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use tasuki_proto::v1::EventRecord;
 
 use super::{GROUP, round::Round};
 
-/// The parts, in order.
+/// The phases, in order.
 pub const PARTS: [&str; 6] = [
     "detection: first path called lost",
     "decision: the lost server's lease has certainly ended",
@@ -17,8 +17,8 @@ pub const PARTS: [&str; 6] = [
     "announcement: until the client's first answer",
 ];
 
-/// How long each of [`PARTS`] took, in milliseconds; negative when the client was served before the
-/// servers said so. `None` when an event is missing.
+/// The duration of each of [`PARTS`] in milliseconds; negative if the client was served before the event was
+/// emitted. `None` if an event is missing.
 #[must_use]
 pub fn split(round: &Round, events: &[EventRecord]) -> Option<[f64; PARTS.len()]> {
     let lost = round.before.server.as_str();
@@ -44,7 +44,7 @@ pub fn split(round: &Round, events: &[EventRecord]) -> Option<[f64; PARTS.len()]
     Some(parts)
 }
 
-/// How long after a fault the first resource was being started again.
+/// The time from the fault until the first resource began to start again.
 #[must_use]
 pub fn begun(round: &Round, events: &[EventRecord]) -> Option<Duration> {
     let starting = |event: &&EventRecord| event.kind == "resource-starting" && event.boot_ns >= round.struck;

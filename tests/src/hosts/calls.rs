@@ -1,5 +1,4 @@
-//! Calls to the nodes over their local sockets, from outside the machines: a socket in the file
-//! system is the same one in every network namespace. What cannot be reached says so in words.
+//! gRPC calls from the host to the nodes' Unix sockets, which are reachable from every network namespace.
 
 use std::{
     io,
@@ -22,22 +21,19 @@ use tonic::{
     transport::{Channel, Endpoint},
 };
 
-/// No question takes longer.
+/// The timeout of every call.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// An events' stream that broke is asked for again after this.
+/// The delay before a broken event stream is reopened.
 const AGAIN: Duration = Duration::from_millis(50);
 
-/// Callers share one small runtime.
+/// A client whose callers share one small runtime.
 #[derive(Clone)]
 pub struct Calls {
     runtime: Arc<Runtime>,
 }
 
 impl Calls {
-    /// A runtime of one thread.
-    ///
-    /// # Errors
-    /// When there is no thread to be had.
+    /// Creates a single-threaded runtime.
     pub fn new() -> io::Result<Self> {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
@@ -47,25 +43,18 @@ impl Calls {
         Ok(Self { runtime: Arc::new(runtime) })
     }
 
-    /// Runs a future of calls to its end.
     pub fn block_on<T>(&self, work: impl Future<Output = T>) -> T {
         self.runtime.block_on(work)
     }
 
-    /// The cluster as the node of this data folder sees it.
-    ///
-    /// # Errors
-    /// When the node does not answer.
+    /// The cluster status from the node with this data directory.
     pub fn status(&self, data: &Path) -> io::Result<wire::ClusterStatusResponse> {
         self.call(async {
             ClusterClient::new(channel(data).await?).status(wire::ClusterStatusRequest {}).await
         })
     }
 
-    /// What `detect` is now.
-    ///
-    /// # Errors
-    /// When the node does not answer.
+    /// The current `detect`.
     pub fn detect(&self, data: &Path) -> io::Result<Duration> {
         let all = self.call(async {
             ClusterClient::new(channel(data).await?).times(wire::ClusterTimesRequest {}).await
@@ -74,10 +63,7 @@ impl Calls {
         detect.map(|time| Duration::from_millis(time.ms)).ok_or_else(|| io::Error::other("no `detect`"))
     }
 
-    /// A one-time token for one server.
-    ///
-    /// # Errors
-    /// When the node does not answer or there is no quorum.
+    /// Issues a one-time join token for a server. Needs a quorum.
     pub fn token(&self, data: &Path, server: &str) -> io::Result<String> {
         let request = wire::IssueTokenRequest { server: server.to_owned(), valid_seconds: 600 };
         let answer =
@@ -85,10 +71,7 @@ impl Calls {
         Ok(answer.token)
     }
 
-    /// Wants a group on a server.
-    ///
-    /// # Errors
-    /// When it is refused.
+    /// Requests a move of a group to a server.
     pub fn move_group(&self, data: &Path, group: &str, to: &str) -> io::Result<u64> {
         let (group, to) = (group.to_owned(), to.to_owned());
         let request = wire::MoveGroupRequest { group, to, ..Default::default() };
@@ -96,20 +79,14 @@ impl Calls {
         Ok(answer.revision)
     }
 
-    /// Sets a group's failure counters to zero.
-    ///
-    /// # Errors
-    /// When it is refused.
+    /// Resets a group's failure counters.
     pub fn reset_group(&self, data: &Path, group: &str) -> io::Result<u64> {
         let request = wire::ResetGroupRequest { group: group.to_owned() };
         let answer = self.call(async { GroupClient::new(channel(data).await?).reset(request).await })?;
         Ok(answer.revision)
     }
 
-    /// Asks a server to hand over and stop.
-    ///
-    /// # Errors
-    /// When it is refused.
+    /// Asks a server to hand over its groups and stop.
     pub fn shut_down(&self, data: &Path, server: &str) -> io::Result<u64> {
         let after = wire::AfterStop::Nothing.into();
         let request = wire::ServerShutdownRequest { server: server.to_owned(), after };
@@ -117,18 +94,15 @@ impl Calls {
         Ok(answer.revision)
     }
 
-    /// The last changes of the registry.
-    ///
-    /// # Errors
-    /// When the node does not answer.
+    /// The latest registry changes.
     pub fn history(&self, data: &Path, limit: u32) -> io::Result<Vec<wire::Change>> {
         let request = wire::HistoryRequest { prefix: String::new(), limit, name: String::new() };
         let answer = self.call(async { RegistryClient::new(channel(data).await?).history(request).await })?;
         Ok(answer.changes)
     }
 
-    /// Collects every event of the nodes of these data folders, until dropped. A node that ends is
-    /// asked again when it is back; what it said of its start may be missed.
+    /// Collects the events of the nodes with these data directories until dropped. Reconnects to a restarted
+    /// node, whose startup events may be missed.
     #[must_use]
     pub fn events(&self, data: impl IntoIterator<Item = PathBuf>) -> Events {
         let stop = Arc::new(AtomicBool::new(false));
@@ -137,7 +111,7 @@ impl Calls {
             let (stop, seen) = (Arc::clone(&stop), Arc::clone(&seen));
             self.runtime.spawn(async move {
                 while !stop.load(Ordering::Relaxed) {
-                    // Its end says that the node has ended.
+                    // The stream ends when the node exits.
                     let _ = follow(&data, &stop, &seen).await;
                     tokio::time::sleep(AGAIN).await;
                 }
@@ -157,10 +131,7 @@ impl Calls {
     }
 }
 
-/// Connects to the node of a data folder.
-///
-/// # Errors
-/// When none runs there.
+/// Connects to the node with this data directory.
 pub async fn channel(data: &Path) -> Result<Channel, Status> {
     let socket = data.join("tasuki.sock");
     Endpoint::from_static("http://localhost")
@@ -184,14 +155,14 @@ async fn follow(data: &Path, stop: &AtomicBool, seen: &Mutex<Vec<wire::EventReco
     Ok(())
 }
 
-/// What nodes said happened.
+/// Events collected from nodes.
 pub struct Events {
     stop: Arc<AtomicBool>,
     seen: Arc<Mutex<Vec<wire::EventRecord>>>,
 }
 
 impl Events {
-    /// All so far, by the boot clock, which every machine of a laboratory shares.
+    /// All events so far, ordered by the boot clock that all lab machines share.
     #[must_use]
     pub fn so_far(&self) -> Vec<wire::EventRecord> {
         let mut all = self.seen.lock().unwrap_or_else(PoisonError::into_inner).clone();
@@ -199,7 +170,6 @@ impl Events {
         all
     }
 
-    /// Forgets all so far.
     pub fn clear(&self) {
         self.seen.lock().unwrap_or_else(PoisonError::into_inner).clear();
     }

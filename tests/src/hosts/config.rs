@@ -1,4 +1,4 @@
-//! The configuration of a cluster of the laboratory.
+//! Generates the configuration of a lab cluster.
 
 use tasuki_core::membership::knob::LEAST;
 
@@ -6,7 +6,6 @@ use super::{Cluster, GROUP, Groups, NAMES, floating};
 use crate::network::Network;
 
 impl Cluster {
-    /// The cluster's configuration.
     #[must_use]
     pub fn config(&self) -> String {
         let servers: String = (0..self.make.servers)
@@ -62,8 +61,7 @@ network = "public"
         )
     }
 
-    /// A group with the floating address of its home's number and a service on it; the names of both
-    /// end in `suffix`.
+    /// A group with its home server's floating IP address and a service; both resource names end in `suffix`.
     fn group_section(&self, name: &str, suffix: &str, home: usize, failback: &str) -> String {
         let servers: Vec<String> = (0..self.make.servers)
             .map(|n| format!("\"{}\"", NAMES[(home + n) % self.make.servers]))

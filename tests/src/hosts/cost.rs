@@ -1,4 +1,4 @@
-//! What a cluster costs when nothing happens, and what a write to its registry costs.
+//! Measures the cost of an idle cluster and of a registry write.
 
 use std::{
     collections::BTreeMap,
@@ -19,7 +19,7 @@ use crate::{
     numbers::Times,
 };
 
-/// What one process has used.
+/// The resource usage of one process.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Usage {
     /// Share of one core, in percent.
@@ -28,10 +28,7 @@ pub struct Usage {
     pub resident: u64,
 }
 
-/// Guard and node of each server, over `span`.
-///
-/// # Errors
-/// When one of them ends meanwhile.
+/// The usage of each server's guard and node over `span`. Fails if one of them exits.
 pub fn idle(cluster: &Cluster, span: Duration) -> io::Result<Vec<(Usage, Usage)>> {
     let mut all = Vec::new();
     for server in 0..cluster.size() {
@@ -56,25 +53,19 @@ pub fn idle(cluster: &Cluster, span: Duration) -> io::Result<Vec<(Usage, Usage)>
     Ok(usages)
 }
 
-/// How many packets a server has sent so far, on all its networks.
-///
-/// # Errors
-/// When no node runs there.
+/// The packets that a server has sent so far, on all networks.
 pub fn packets(cluster: &Cluster, server: usize) -> io::Result<u64> {
     let table = fs::read_to_string(format!("/proc/{}/net/dev", cluster.node(server)?.pid))?;
     let sent = |line: &str| {
         let (interface, numbers) = line.split_once(':')?;
-        // Eight columns of what came in stand before those of what went out: bytes, packets.
+        // Eight receive columns precede the transmit columns: bytes, packets.
         let sent = numbers.split_whitespace().nth(9)?.parse::<u64>().ok()?;
         (interface.trim() != "lo").then_some(sent)
     };
     Ok(table.lines().filter_map(sent).sum())
 }
 
-/// All that Tasuki runs on a server, over `span`: the share of one core, in percent.
-///
-/// # Errors
-/// When the server is off.
+/// The CPU usage of all Tasuki processes on a server over `span`, in percent of one core.
 pub fn processor(cluster: &Cluster, server: usize, span: Duration) -> io::Result<f64> {
     let used = || -> io::Result<BTreeMap<i32, Duration>> {
         let own = cluster.lab().processes(server, &["tasuki"])?;
@@ -83,24 +74,21 @@ pub fn processor(cluster: &Cluster, server: usize, span: Duration) -> io::Result
     let (before, began) = (used()?, Instant::now());
     std::thread::sleep(span);
     let passed = began.elapsed();
-    // One that began meanwhile has used all of its time since.
+    // A process that started during the span used all its CPU time within it.
     let spent = used()?
         .into_iter()
         .map(|(pid, now)| now.saturating_sub(before.get(&pid).copied().unwrap_or_default()));
     Ok(spent.sum::<Duration>().as_secs_f64() / passed.as_secs_f64() * 100.0)
 }
 
-/// Writes to the registry, one after another, through the node of `server`, and as many plain
-/// appends with `fdatasync` in the same folder.
-///
-/// # Errors
-/// When a write is refused.
+/// Times sequential registry writes through the node of `server`, and as many plain appends with `fdatasync`
+/// in the same directory.
 pub fn writes(cluster: &Cluster, server: usize, count: usize) -> io::Result<(Times, Times)> {
     let registry = cluster.calls().block_on(async {
         let mut client = ClusterClient::new(channel(&cluster.data(server)).await?);
         let mut times = Vec::with_capacity(count);
         for _ in 0..count {
-            // One entry in the log, and no secret but a random one.
+            // One log entry, whose only secret is random.
             let request = wire::IssueTokenRequest { server: String::new(), valid_seconds: 1 };
             let began = Instant::now();
             client.issue_token(request).await?;
@@ -124,14 +112,11 @@ fn appends(folder: &Path, count: usize) -> io::Result<Vec<Duration>> {
     Ok(times)
 }
 
-/// Processes that keep cores busy, at ordinary priority; dropped, they end.
+/// CPU-bound processes at normal priority. They are killed on drop.
 pub struct Busy(Vec<Child>);
 
 impl Busy {
-    /// So many.
-    ///
-    /// # Errors
-    /// When they cannot be started.
+    /// Starts `count` processes.
     pub fn start(count: usize) -> io::Result<Self> {
         let mut all = Self(Vec::new());
         for _ in 0..count {
@@ -146,42 +131,39 @@ impl Busy {
 impl Drop for Busy {
     fn drop(&mut self) {
         for child in &mut self.0 {
-            // Killed or ended: both are over.
+            // It may have exited already.
             let _ = child.kill();
             let _ = child.wait();
         }
     }
 }
 
-/// What happened although nothing had failed.
+/// Counts of false alarms: reactions although nothing had failed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Alarms {
     /// The service answered from another process.
     pub failovers: usize,
-    /// A server was called gone.
+    /// A server was declared dead.
     pub judged: usize,
-    /// A server had to stop what ran, or was about to, because its lease ended.
+    /// A server self-fenced, or was about to, because its lease expired.
     pub leases: usize,
     /// Another leader was elected.
     pub elections: usize,
-    /// All paths to a server were called lost.
+    /// All paths to a server were reported down.
     pub paths: usize,
-    /// The longest time without an answer.
+    /// The longest interval without a response.
     pub longest: Duration,
 }
 
 impl Alarms {
-    /// Nobody would have noticed anything.
+    /// Whether there was no false alarm.
     #[must_use]
     pub fn none(&self) -> bool {
         self.failovers + self.judged + self.leases == 0
     }
 }
 
-/// Watches a whole cluster in which nothing fails. Its registry is backed up again and again meanwhile.
-///
-/// # Errors
-/// When it is not whole before, or the service does not answer.
+/// Watches a healthy cluster for false alarms while its registry is backed up repeatedly.
 pub fn false_alarms(cluster: &Cluster, span: Duration) -> io::Result<Alarms> {
     cluster.await_whole()?;
     let nodes = || -> io::Result<Vec<i32>> {
@@ -198,7 +180,7 @@ pub fn false_alarms(cluster: &Cluster, span: Duration) -> io::Result<Alarms> {
     }
     let history = client.finish();
     let seen = events.so_far();
-    // A node whose lease ended was killed by its guard and is another process now.
+    // A node whose lease expired was killed by its guard and has a new pid.
     let stood_down = nodes()?.iter().zip(&before).filter(|(now, then)| now != then).count();
     let count = |kinds: &[&str]| {
         let late = seen.iter().filter(|event| event.boot_ns > began);

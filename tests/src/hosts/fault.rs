@@ -1,4 +1,4 @@
-//! What is done to the cluster, and what must come of it.
+//! Faults to inject into a cluster, and their expected outcomes.
 
 use std::{fmt, io, time::Duration};
 
@@ -7,37 +7,37 @@ use nix::sys::signal::Signal;
 use super::{Cluster, SERVERS, await_some, await_true};
 use crate::network::Network;
 
-/// How long init waits before it starts a guard that ended: systemd's default.
+/// The delay before init restarts a guard: systemd's default.
 pub const INIT_PAUSE: Duration = Duration::from_millis(100);
 
 /// A fault, or an operator's command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fault {
-    /// The service's process ends.
+    /// The service's process is killed.
     ServiceKilled,
-    /// The active server's node ends.
+    /// The active server's node is killed.
     NodeKilled,
-    /// The active server's node stands still for longer than its lease.
+    /// The active server's node is stopped for longer than its lease.
     NodeStopped,
-    /// The active server's guard ends; init starts it again.
+    /// The active server's guard is killed; init restarts it.
     GuardKilled,
     /// The active server loses its power.
     PowerLost {
-        /// It led the cluster too.
+        /// It was also the leader.
         leads: bool,
     },
-    /// All cables of the active server are cut, and mended later.
+    /// All links of the active server go down, and are restored later.
     CutOff {
-        /// It led the cluster too.
+        /// It was also the leader.
         leads: bool,
     },
-    /// One cable of the active server is cut, and mended later.
+    /// One link of the active server goes down, and is restored later.
     OneCable(Network),
-    /// One cable of a server that only stands by is cut, and mended later.
+    /// One link of a passive server goes down, and is restored later.
     StandbyCable(Network),
-    /// A server that led the cluster but runs nothing loses its power.
+    /// The leader, which runs no group, loses power.
     LeaderLost,
-    /// Both servers that stand by lose their power, and get it back later.
+    /// Both passive servers lose power, and boot again later.
     TwoLost,
     /// An operator moves the group.
     Move,
@@ -46,7 +46,7 @@ pub enum Fault {
 }
 
 impl Fault {
-    /// Every fault, in the order of a report.
+    /// Every fault, in report order.
     pub const ALL: [Self; 16] = [
         Self::ServiceKilled,
         Self::NodeKilled,
@@ -66,7 +66,7 @@ impl Fault {
         Self::Shutdown,
     ];
 
-    /// Those that `TASUKI_FAULTS` names by parts of their names, separated by commas; all otherwise.
+    /// The faults selected by `TASUKI_FAULTS`, a comma-separated list of name fragments; all if it is unset.
     #[must_use]
     pub fn wanted() -> Vec<Self> {
         let parts = std::env::var("TASUKI_FAULTS").unwrap_or_default();
@@ -74,7 +74,7 @@ impl Fault {
         Self::ALL.into_iter().filter(is_wanted).collect()
     }
 
-    /// What must come of it.
+    /// The expected outcome.
     #[must_use]
     pub fn expectation(self) -> Expectation {
         match self {
@@ -84,7 +84,7 @@ impl Fault {
             Self::PowerLost { .. } | Self::CutOff { .. } | Self::Move | Self::Shutdown => {
                 Expectation::OtherServer
             }
-            // The clients' own network, and they cannot get there: the address may go where they can.
+            // Clients cannot reach the server, so the address may move to one that they can reach.
             Self::OneCable(Network::Public) => Expectation::AnyInstance,
             Self::NodeKilled | Self::OneCable(Network::Interconnect) => Expectation::Unnoticed,
             Self::StandbyCable(_) | Self::LeaderLost => Expectation::Unnoticed,
@@ -92,7 +92,7 @@ impl Fault {
         }
     }
 
-    /// Whether the active server has to lead (or must not) before it happens.
+    /// Whether the active server must be the leader before the fault, or must not be.
     #[must_use]
     pub fn wants_leading(self) -> Option<bool> {
         match self {
@@ -102,16 +102,13 @@ impl Fault {
         }
     }
 
-    /// Whether no server leaves the cluster meanwhile: one path is enough to stay.
+    /// Whether every server stays in the cluster: one working path is enough.
     #[must_use]
     pub fn keeps_members(self) -> bool {
         matches!(self, Self::ServiceKilled | Self::OneCable(_) | Self::StandbyCable(_) | Self::Move)
     }
 
-    /// Does it.
-    ///
-    /// # Errors
-    /// When it cannot be done: a fault of the test.
+    /// Injects the fault. An error is a problem of the test, not of the product.
     pub fn strike(self, cluster: &Cluster, active: usize, leader: usize) -> io::Result<()> {
         let lab = cluster.lab();
         match self {
@@ -138,11 +135,7 @@ impl Fault {
         }
     }
 
-    /// What an outage of one kind is long enough to be called over: for the faults after which the
-    /// service must stop everywhere, waits until it has.
-    ///
-    /// # Errors
-    /// When it has not in time.
+    /// For faults that must stop the service everywhere, waits until it has stopped.
     pub fn await_stop(self, cluster: &Cluster, active: usize) -> io::Result<()> {
         match self {
             Self::TwoLost => await_true("end of the service", || Ok(cluster.service(active).is_err())),
@@ -150,16 +143,14 @@ impl Fault {
         }
     }
 
-    /// Takes it back where a person with hands would: cables, power, and init after a shutdown.
-    ///
-    /// # Errors
-    /// When it cannot be done.
+    /// Undoes the fault as an operator would: restores links and power, and restarts the guard after a
+    /// shutdown.
     pub fn mend(self, cluster: &Cluster, active: usize, leader: usize) -> io::Result<()> {
         let lab = cluster.lab();
         match self {
             Self::ServiceKilled | Self::NodeKilled | Self::GuardKilled | Self::Move => Ok(()),
             Self::NodeStopped => {
-                // The guard has killed it; nobody sends it on.
+                // The guard has killed the stopped node, so it needs no SIGCONT.
                 await_some("new node", || Ok(cluster.node(active).ok())).map(drop)
             }
             Self::PowerLost { .. } => cluster.power_on(active),
@@ -209,19 +200,19 @@ impl fmt::Display for Fault {
     }
 }
 
-/// What must come of a fault.
+/// The expected outcome of a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Expectation {
     /// The same process answers all the time.
     Unnoticed,
     /// Another process answers, on the same server.
     Restarted,
-    /// Another process answers, wherever.
+    /// Another process answers, on any server.
     OtherInstance,
     /// Another server answers.
     OtherServer,
     /// The same process or another.
     AnyInstance,
-    /// Nobody answers until the others are back.
+    /// The service is down until the other servers return.
     StoppedAndBack,
 }

@@ -1,4 +1,4 @@
-//! What a cluster of the laboratory is made of: its settings and its program.
+//! The settings and the binary of a lab cluster.
 
 use std::{io, path::PathBuf, time::Duration};
 
@@ -6,70 +6,62 @@ use tasuki_core::membership::knob::LEAST;
 
 use super::SERVERS;
 
-/// What a cluster is made with.
+/// Options for creating a cluster.
 #[derive(Clone, Debug)]
 pub struct Make {
-    /// The knob.
+    /// The failure detection timeout.
     pub detect: Duration,
-    /// The cluster sets the knob itself.
+    /// The cluster adapts `detect` itself.
     pub automatic: bool,
-    /// Down to this, then.
+    /// The minimum of an automatic `detect`.
     pub least: Duration,
-    /// Its program.
     pub program: PathBuf,
-    /// How many servers: at most as many as there are [`NAMES`](super::NAMES).
+    /// At most the number of [`NAMES`](super::NAMES).
     pub servers: usize,
-    /// Which groups there are.
     pub groups: Groups,
-    /// More of the section `[cluster]`: one key a line.
+    /// Extra keys for `[cluster]`, one per line.
     pub cluster: String,
-    /// More of every group's section: one key a line.
+    /// Extra keys for every group's section, one per line.
     pub group: String,
-    /// Another service than the demonstration one: its command line, to which the floating address is
-    /// added.
+    /// The command line of a service that replaces the demo service. The floating IP address is appended.
     pub service: Option<String>,
-    /// The nice value that guards are started with.
+    /// The nice value of the guards.
     pub nice: i32,
-    /// The level of the registry at which members are held back until [`super::Cluster::run_as`].
+    /// The feature level at which members are held until [`super::Cluster::run_as`].
     pub hold: Option<u32>,
 }
 
-/// What a member is started with.
+/// The binary and feature level that a member runs.
 #[derive(Clone, Debug)]
 pub struct Version {
-    /// Its program.
     pub program: PathBuf,
-    /// The level of the registry at which it is held back.
+    /// The feature level at which the member is held.
     pub hold: Option<u32>,
 }
 
 impl Version {
-    /// What members are started with at first.
+    /// The initial version of all members.
     #[must_use]
     pub fn of(make: &Make) -> Self {
         Self { program: make.program.clone(), hold: make.hold }
     }
 
-    /// What the program finds in its environment.
+    /// The binary's environment variables.
     pub(crate) fn environment(&self) -> impl Iterator<Item = (&'static str, String)> {
         self.hold.map(|level| ("TASUKI_HOLD_LEVEL", level.to_string())).into_iter()
     }
 }
 
-/// The groups of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Groups {
-    /// [`GROUP`](super::GROUP), at home on the first server.
+    /// [`GROUP`](super::GROUP), whose home is the first server.
     One,
-    /// One a server, named by [`super::Cluster::group_of`], which goes home by itself when it can.
+    /// One group per server, named by [`super::Cluster::group_of`], with automatic failback.
     OnEveryServer,
 }
 
 impl Make {
-    /// With the program that was built with this test or benchmark.
-    ///
-    /// # Errors
-    /// When it was not built.
+    /// Uses the binary that was built with this test or benchmark. Fails if it is missing.
     pub fn with_detect(detect: Duration) -> io::Result<Self> {
         let (servers, groups) = (SERVERS.len(), Groups::One);
         let (cluster, group) = (String::new(), String::new());
@@ -78,19 +70,13 @@ impl Make {
         Ok(Self { detect, automatic, least, program, servers, groups, cluster, group, service, nice, hold })
     }
 
-    /// The same with what a cluster gets that says nothing of `detect`.
-    ///
-    /// # Errors
-    /// When the program was not built.
+    /// Like `with_detect`, with the default, automatic `detect`.
     pub fn automatic() -> io::Result<Self> {
         Ok(Self { automatic: true, ..Self::with_detect(Duration::from_secs(1))? })
     }
 }
 
-/// The program beside the running test or benchmark, or the one that `TASUKI_PROGRAM` names.
-///
-/// # Errors
-/// When it was not built.
+/// The binary next to the running test or benchmark, or the one that `TASUKI_PROGRAM` names.
 pub fn program() -> io::Result<PathBuf> {
     if let Some(given) = std::env::var_os("TASUKI_PROGRAM") {
         return Ok(given.into());
@@ -101,10 +87,8 @@ pub fn program() -> io::Result<PathBuf> {
     found.ok_or_else(|| io::Error::other("the program is not built; run `cargo build -p tasuki` first"))
 }
 
-/// The same with what `tasuki guard` turns into, where that lies beside it: what is installed on a server.
-///
-/// # Errors
-/// When it was not built.
+/// The binaries installed on a server: that one, and the one that `tasuki guard` executes, if it is next to
+/// it.
 pub fn programs() -> io::Result<Vec<PathBuf>> {
     let program = program()?;
     let guard = program.with_file_name("tasuki-guard");

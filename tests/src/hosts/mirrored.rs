@@ -1,5 +1,5 @@
-//! Two servers and a witness whose group has a mirrored disk, with the areas in a folder outside of all
-//! machines: they outlive power losses, as disks do.
+//! Two servers and a witness, with a mirrored disk in their group. The backing files are on the host, so they
+//! survive power losses as disks do.
 
 use std::{
     fs, io,
@@ -14,21 +14,18 @@ use serde_json::Value;
 use super::{Cluster, Make, NAMES, await_some, await_true, witness::Witness};
 use crate::{ledger::Writer, network::Lab};
 
-/// The disk.
 pub const DISK: &str = "md";
 
-/// See the module.
+/// A two-node cluster with a mirrored disk.
 pub struct Mirrored {
-    /// The servers.
     pub cluster: Cluster,
-    /// Where the disk is mounted.
     pub mount: PathBuf,
-    /// The areas, by server.
+    /// The data and management areas of each server.
     pub areas: tempfile::TempDir,
 }
 
 impl Mirrored {
-    /// Why there can be no mirrored disk here, if so.
+    /// Why this host cannot run a mirrored disk, if it cannot.
     #[must_use]
     pub fn impossible() -> Option<String> {
         let lacks = |path: &str| (!Path::new(path).exists()).then(|| format!("this machine has no {path}"));
@@ -39,11 +36,8 @@ impl Mirrored {
             .or_else(|| mkfs.then(|| "mkfs.ext4 is missing".to_owned()))
     }
 
-    /// Makes the servers; `service` makes the command line of what runs on the mounted disk. The witness is
-    /// the caller's to join.
-    ///
-    /// # Errors
-    /// When they cannot be made.
+    /// Creates the servers; `service` builds the command line of the service on the mounted disk. The caller
+    /// joins the witness.
     pub fn form(
         detect: Duration,
         mebibytes: u32,
@@ -52,11 +46,8 @@ impl Mirrored {
         Self::form_with(detect, mebibytes, "", |_| Ok(()), service)
     }
 
-    /// The same with more keys of the disk's section, one a line, and areas that were prepared: called
-    /// with the folder of both servers' folders.
-    ///
-    /// # Errors
-    /// When they cannot be made.
+    /// Like `form`, with extra keys for the disk's section, one per line, and a callback that prepares the
+    /// areas. The callback receives the parent of both servers' directories.
     pub fn form_with(
         detect: Duration,
         mebibytes: u32,
@@ -65,7 +56,7 @@ impl Mirrored {
         service: impl FnOnce(&Path) -> io::Result<String>,
     ) -> io::Result<Self> {
         let areas = tempfile::Builder::new().prefix("tasuki-areas-").tempdir()?;
-        // Services have users of their own.
+        // Services run as their own users.
         fs::set_permissions(areas.path(), fs::Permissions::from_mode(0o755))?;
         let place = |server: &str, what: &str| areas.path().join(server).join(what).display().to_string();
         let mut own = Vec::new();
@@ -102,19 +93,13 @@ on_start_failure = {{ retries = 1000, failovers = 1, final = "none" }}
         Ok(Self { cluster, mount, areas })
     }
 
-    /// The disk as the first server that answers shows it.
-    ///
-    /// # Errors
-    /// When none answers.
+    /// The disk's status from the first server that answers.
     pub fn disk(&self) -> io::Result<Value> {
         let on = (0..2).find(|server| self.cluster.lab().is_on(*server));
         self.disk_on(on.ok_or_else(|| io::Error::other("every server is off"))?)
     }
 
-    /// The disk as a server shows it.
-    ///
-    /// # Errors
-    /// When that does not answer.
+    /// The disk's status from one server.
     pub fn disk_on(&self, server: usize) -> io::Result<Value> {
         let shown = self.cluster.tasuki(server, &["mirror", "status", DISK, "--json"])?;
         let said = || String::from_utf8_lossy(&shown.stderr).into_owned();
@@ -123,16 +108,13 @@ on_start_failure = {{ retries = 1000, failovers = 1, final = "none" }}
         all.get(0).cloned().ok_or_else(|| io::Error::other("there is no such disk"))
     }
 
-    /// The areas' folder of a server.
+    /// A path in a server's directory of areas.
     #[must_use]
     pub fn place(&self, server: usize, what: &str) -> PathBuf {
         self.areas.path().join(NAMES[server]).join(what)
     }
 
-    /// Runs a script of the shell on a server, in the folder where the disk is mounted.
-    ///
-    /// # Errors
-    /// When it fails; with what it said.
+    /// Runs a shell script on a server, in the disk's mount point. The error contains its output.
     pub fn on_disk(&self, server: usize, script: &str) -> io::Result<String> {
         let text = format!("cd {} && {script}", self.mount.display());
         let done = self.cluster.lab().run(server, &["sh", "-ec", &text])?;
@@ -142,30 +124,21 @@ on_start_failure = {{ retries = 1000, failovers = 1, final = "none" }}
         }
     }
 
-    /// What a command of the command line prints on a server, and whether it was successful.
-    ///
-    /// # Errors
-    /// When it cannot be run.
+    /// Runs a `tasuki` command on a server; returns whether it succeeded, and its output.
     pub fn said(&self, server: usize, words: &[&str]) -> io::Result<(bool, String)> {
         let done = self.cluster.tasuki(server, words)?;
         let text = [done.stdout, done.stderr].concat();
         Ok((done.status.success(), String::from_utf8_lossy(&text).into_owned()))
     }
 
-    /// Waits until the disk is so, as the first server that answers shows it.
-    ///
-    /// # Errors
-    /// When it is not in time; with what everybody says.
+    /// Waits until the disk's status, from the first server that answers, satisfies `is_so`.
     pub fn await_disk(&self, what: &str, is_so: impl Fn(&Value) -> bool) -> io::Result<()> {
         let waited = await_true(what, || Ok(self.disk().is_ok_and(|disk| is_so(&disk))));
         self.told(waited)
     }
 
-    /// Waits until so many copies are good, as everybody who answers has it: one that has just started
-    /// tells what it knew before.
-    ///
-    /// # Errors
-    /// When they are not in time; with what everybody says.
+    /// Waits until every server that answers reports this many in-sync replicas. One server is not enough:
+    /// just after a start it reports stale state.
     pub fn await_good(&self, copies: usize) -> io::Result<()> {
         let good = |disk: Value| disk["good"].as_array().is_some_and(|good| good.len() == copies);
         let waited = await_true(&format!("{copies} good copies"), || {
@@ -176,38 +149,26 @@ on_start_failure = {{ retries = 1000, failovers = 1, final = "none" }}
         self.told(waited)
     }
 
-    /// Who runs the group.
-    ///
-    /// # Errors
-    /// When nobody does in time.
+    /// Waits for the server that runs the group.
     pub fn active(&self) -> io::Result<usize> {
         let found = await_some("an active server", || Ok(self.cluster.active_and_leader().ok()));
         self.told(found).map(|(active, _)| active)
     }
 
-    /// Waits until all is as at the beginning.
-    ///
-    /// # Errors
-    /// When it does not become so.
+    /// Waits until the cluster is fully healthy again.
     pub fn await_whole(&self) -> io::Result<()> {
         self.await_good(2)?;
         let whole = self.cluster.await_whole();
         self.told(whole)
     }
 
-    /// Waits until a writer's lines are acknowledged (again).
-    ///
-    /// # Errors
-    /// When they are not in time.
+    /// Waits until `more` further lines of the writer are acknowledged.
     pub fn await_lines(&self, writer: &Writer, more: usize) -> io::Result<()> {
         let waited = writer.wait_for(more, Duration::from_secs(120));
         self.told(waited)
     }
 
-    /// An error with what the servers said last.
-    ///
-    /// # Errors
-    /// That one.
+    /// Appends the servers' last log lines to an error.
     pub fn told<T>(&self, outcome: io::Result<T>) -> io::Result<T> {
         outcome.map_err(|error| {
             let shown = (0..2).map(|server| self.cluster.tasuki(server, &["mirror", "detail", DISK]));

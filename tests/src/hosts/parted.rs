@@ -1,5 +1,5 @@
-//! One picture, measured: what stops when on the losing side, what starts when on the winning side,
-//! who leads, and what becomes of those that have nothing to do with it.
+//! Measures one partition pattern: when groups stop on the losing side and start on the winning side, which
+//! server leads, and whether uninvolved servers are affected.
 
 use std::{
     collections::BTreeSet,
@@ -17,51 +17,47 @@ use super::{
 };
 use crate::network::presence::{Presence, PresenceProbe, Sought, control_group};
 
-/// How often the servers are looked at.
+/// The interval at which servers are sampled.
 const LOOK: Duration = Duration::from_millis(4);
-/// How often each node is asked who leads.
+/// The interval at which each node is asked for the leader.
 const ASK: Duration = Duration::from_millis(150);
-/// How long everything is watched before and after.
+/// The observation time before and after the partition.
 const CALM: Duration = Duration::from_millis(200);
 
-/// What came of a picture.
+/// The result of one partition.
 #[derive(Clone, Debug)]
 pub struct Parted {
-    /// The picture.
     pub picture: Picture,
-    /// From the cut until the last thing that had to stop had stopped.
+    /// From the partition until the last resource that had to stop had stopped.
     pub stopped: Option<Duration>,
-    /// From the cut until the first thing was started elsewhere.
+    /// From the partition until the first resource started elsewhere.
     pub started: Option<Duration>,
-    /// The shortest time, of all groups that moved, from its stop to its start, in milliseconds.
+    /// The shortest time from stop to start among the groups that moved, in milliseconds.
     pub gap: Option<f64>,
-    /// Two servers certainly had something of one group for so long.
+    /// How long two servers were proven to run parts of the same group.
     pub overlap: Duration,
-    /// The servers on which something stopped.
+    /// The servers on which a resource stopped.
     pub interrupted: BTreeSet<usize>,
-    /// The servers that were to notice nothing and did.
+    /// The servers that were affected and should not have been.
     pub shaken: BTreeSet<usize>,
-    /// How often another server led, from the cut until all was whole.
+    /// Leader changes between the partition and full recovery.
     pub leader_changes: usize,
-    /// How many terms that took.
+    /// Raft terms in that period.
     pub terms: u64,
-    /// From the mending until all was whole and at home.
+    /// From the end of the partition until the cluster was healthy and all groups were home.
     pub healed: Duration,
 }
 
 impl Cluster {
-    /// Lets the cluster fall apart, waits for what must come of it, mends it, and waits until
-    /// everything is as before.
-    ///
-    /// # Errors
-    /// When something that must always hold did not; with the last words of the nodes.
+    /// Partitions the cluster, waits for the expected outcome, heals it and waits for full recovery. If an
+    /// invariant is violated, the error includes the nodes' last log lines.
     pub fn fall_apart(&self, picture: &Picture) -> io::Result<Parted> {
         let done = self.part_and_mend(picture).and_then(|parted| match parted.broken() {
             None => Ok(parted),
             Some(what) => Err(io::Error::other(format!("{parted}\n{what}"))),
         });
         done.map_err(|error| {
-            // A cluster that is not mended would fail everything after it.
+            // A cluster left partitioned would fail every later case.
             let _either_way_it_is_reported = self.lab().part(&[]);
             io::Error::other(format!("{picture}: {error}\n{}", self.last_words(60)))
         })
@@ -99,7 +95,7 @@ impl Cluster {
                 })?;
                 std::thread::sleep(detect * 2);
             }
-            // Long enough for everything that must not happen, twice; and meanwhile all that is wanted runs.
+            // Wait twice as long as any unwanted reaction would take; every group must run meanwhile.
             Outcome::Aside(_) => {
                 std::thread::sleep(detect * 8);
                 let all: Vec<usize> = (0..self.size()).collect();
@@ -117,7 +113,7 @@ impl Cluster {
         Ok(self.judge(picture, &order, &presence, &leaders, (cut, mending), healed))
     }
 
-    /// The servers in the order of a picture's positions.
+    /// The servers in the order of a pattern's positions.
     fn leader_first(&self) -> io::Result<Vec<usize>> {
         let leader = await_some("a leader", || {
             Ok(self.status().ok().and_then(|status| self.lab().number(&status.leader)))
@@ -135,7 +131,7 @@ impl Cluster {
         (0..self.size()).map(sought).collect()
     }
 
-    /// Every group is online on one of these servers, as one of them sees it with a quorum.
+    /// Whether every group is online on one of these servers, according to one of them that has a quorum.
     fn all_run_on(&self, servers: &[usize]) -> bool {
         let seen = servers.iter().find_map(|server| {
             let status = self.calls().status(&self.data(*server)).ok()?;
@@ -201,7 +197,7 @@ impl Cluster {
         }
     }
 
-    /// Nothing is wrong with the servers, whatever runs on them.
+    /// Whether all servers are healthy, regardless of their groups.
     #[must_use]
     pub fn servers_are_whole(&self) -> bool {
         self.status().is_ok_and(|status| missing_servers(&status).is_none())
@@ -209,7 +205,7 @@ impl Cluster {
 }
 
 impl Parted {
-    /// What did not hold that must always hold.
+    /// The violated invariant, if any.
     #[must_use]
     pub fn broken(&self) -> Option<String> {
         if !self.overlap.is_zero() {
@@ -235,7 +231,7 @@ impl Parted {
         }
     }
 
-    /// The head of a table of these.
+    /// The header of a table of results.
     #[must_use]
     pub fn head() -> String {
         format!(
@@ -272,7 +268,7 @@ fn signed_ms(from: Instant, to: Instant) -> f64 {
     }
 }
 
-/// Asks every node, again and again, who leads in which term.
+/// Polls every node for the leader and term.
 struct Leaders {
     stop: Arc<AtomicBool>,
     seen: Arc<Mutex<BTreeSet<(u64, String)>>>,
@@ -288,7 +284,7 @@ impl Leaders {
             let (calls, data) = (cluster.calls().clone(), cluster.data(server));
             std::thread::spawn(move || {
                 while !stop.load(Ordering::Relaxed) {
-                    // Whom a quorum has confirmed: a candidate's term is nobody's.
+                    // Count only leaders confirmed by a quorum: a candidate's term has no leader.
                     if let Ok(status) = calls.status(&data)
                         && status.confirmed
                         && !status.leader.is_empty()
@@ -304,7 +300,7 @@ impl Leaders {
         Self { stop, seen, threads }
     }
 
-    /// Who led, by term.
+    /// The leaders, by term.
     fn finish(self) -> Vec<(u64, String)> {
         self.stop.store(true, Ordering::Relaxed);
         for thread in self.threads {

@@ -1,6 +1,6 @@
-//! pgbench on a PostgreSQL of the cluster, from the laboratory's client, through everything that happens
-//! to the servers. Each transaction has a number of its own, which is written down outside of the cluster
-//! once its commit was acknowledged: what is written down has to be in the database for ever.
+//! Runs pgbench from the lab's client against the cluster's PostgreSQL while faults are injected. Each
+//! transaction has a unique number, which is recorded outside the cluster once its commit is acknowledged. A
+//! recorded transaction must never be lost.
 
 use std::{
     collections::BTreeSet,
@@ -24,17 +24,16 @@ use nix::{
 
 use crate::network::Lab;
 
-/// Clients that commit at the same time.
+/// Concurrent clients.
 const CLIENTS: &str = "4";
-/// So many transactions a second are asked for: enough to have some under way at any moment, and not all
-/// that the machine has.
+/// Transactions per second: enough to keep some in flight at all times without saturating the host.
 const RATE: &str = "150";
 const LOOK: Duration = Duration::from_millis(5);
 
-/// The lab's script: its last line says where what was acknowledged is kept, which is elsewhere here.
+/// The script of `deploy/lab`. Its last line, which records acknowledged commits, is replaced here.
 const SCRIPT: &str = include_str!("../../../deploy/lab/pgbench.sql");
 
-/// See the module.
+/// A running pgbench workload.
 pub struct Bench {
     lab: Arc<Lab>,
     database: String,
@@ -43,31 +42,28 @@ pub struct Bench {
     thread: Option<JoinHandle<io::Result<()>>>,
 }
 
-/// What a look at the whole database found.
+/// The result of a consistency check of the database.
 pub struct Found {
-    /// Transactions whose commit was acknowledged before the look.
+    /// Transactions acknowledged before the check.
     pub acknowledged: usize,
-    /// Those of them that are not there.
+    /// Acknowledged transactions that are missing.
     pub missing: Vec<u64>,
-    /// Whether the balances of accounts, tellers and branches are those of the history.
+    /// Whether the balances of accounts, tellers and branches match the history.
     pub balanced: bool,
 }
 
 impl Bench {
-    /// Makes the tables in the database at that address, and begins. `seed` draws the transactions;
-    /// files are kept in `folder`.
-    ///
-    /// # Errors
-    /// When the tables cannot be made.
+    /// Creates the tables at `address` and starts the workload. `seed` selects the transactions; files go to
+    /// `folder`.
     pub fn start(lab: Arc<Lab>, address: &str, folder: &Path, seed: u64) -> io::Result<Self> {
-        // A server without power says nothing: TCP gives it up soon.
+        // A server that lost power sends no reset, so TCP must time out quickly.
         let database = format!(
             "host={address} user=postgres dbname=postgres connect_timeout=2 tcp_user_timeout=1000 \
              keepalives_idle=1 keepalives_interval=1 keepalives_count=2"
         );
         let (script, kept) = (folder.join("transaction.sql"), folder.join("acknowledged"));
         File::create(&kept)?;
-        // Only a client whose END was answered comes to the last line: one that was cut off has ended.
+        // A client reaches the last line only if its END was acknowledged; a disconnected one has exited.
         let wrote = format!("\\shell echo :number >>{}\n", kept.display());
         let transaction: String =
             SCRIPT.split_inclusive('\n').filter(|line| !line.starts_with("\\shell")).collect();
@@ -88,7 +84,7 @@ impl Bench {
         Self { lab, database: database.clone(), kept: kept.clone(), stop, thread: None }
     }
 
-    /// A program of PostgreSQL at the client's machine, with the database as its last word.
+    /// A PostgreSQL tool on the client machine, with the database as its last argument.
     #[must_use]
     pub fn program(&self, name: impl AsRef<OsStr>, words: &[&str]) -> Command {
         let mut command = self.lab.client().command(name);
@@ -96,10 +92,7 @@ impl Bench {
         command
     }
 
-    /// What the database answers, a line for each row.
-    ///
-    /// # Errors
-    /// When it does not answer.
+    /// Runs a query; returns one line per row.
     pub fn ask(&self, question: &str) -> io::Result<String> {
         let words = ["-X", "-q", "-A", "-t", "-v", "ON_ERROR_STOP=1", "-c", question];
         let answer = self.program("psql", &words).output()?;
@@ -107,10 +100,10 @@ impl Bench {
         Ok(String::from_utf8_lossy(&answer.stdout).into_owned())
     }
 
-    /// Runs pgbench again whenever it was cut off.
+    /// Restarts pgbench whenever it is disconnected.
     fn run(self, script: &Path, said: &Path, seed: u64) -> io::Result<()> {
         for run in 0.. {
-            // The same numbers would be drawn with the same seed.
+            // The same seed would repeat the transaction numbers.
             let seed = format!("--random-seed={}", (seed + run) & 0xffff_ffff);
             let script = script.display().to_string();
             let words = ["-n", "-c", CLIENTS, "-j", CLIENTS, "-R", RATE, "-T", "86400", &seed, "-f", &script];
@@ -130,18 +123,12 @@ impl Bench {
         Ok(())
     }
 
-    /// The numbers of the transactions whose commit was acknowledged.
-    ///
-    /// # Errors
-    /// When the file is gone.
+    /// The numbers of the acknowledged transactions.
     pub fn acknowledged(&self) -> io::Result<Vec<u64>> {
         Ok(fs::read_to_string(&self.kept)?.lines().filter_map(|line| line.parse().ok()).collect())
     }
 
-    /// Waits until so many more are acknowledged; the longest time without one meanwhile.
-    ///
-    /// # Errors
-    /// When they are not within `limit`.
+    /// Waits up to `limit` for `more` acknowledgements; returns the longest interval without one.
     pub fn wait_for(&self, more: usize, limit: Duration) -> io::Result<Duration> {
         let (began, wanted) = (Instant::now(), self.acknowledged()?.len() + more);
         let (mut size, mut last, mut longest) = (0, began, Duration::ZERO);
@@ -159,15 +146,12 @@ impl Bench {
         }
     }
 
-    /// Compares the database with what was acknowledged before.
-    ///
-    /// # Errors
-    /// When it does not answer.
+    /// Checks the database against the transactions acknowledged so far.
     pub fn look(&self) -> io::Result<Found> {
         let acknowledged = self.acknowledged()?;
         let there = self.ask("SELECT number FROM bench_numbers")?;
         let there: BTreeSet<u64> = there.lines().filter_map(|line| line.parse().ok()).collect();
-        // In one question, so as of one moment.
+        // A single query reads a single snapshot.
         let balanced = self.ask(
             "SELECT (SELECT sum(abalance) FROM pgbench_accounts) = (SELECT sum(delta) FROM pgbench_history) \
              AND (SELECT sum(tbalance) FROM pgbench_tellers) = (SELECT sum(delta) FROM pgbench_history) \
@@ -177,10 +161,7 @@ impl Bench {
         Ok(Found { acknowledged: acknowledged.len(), missing, balanced: balanced.trim() == "t" })
     }
 
-    /// Ends pgbench; what it was told stays.
-    ///
-    /// # Errors
-    /// When its files were not to be had.
+    /// Stops pgbench. The record of acknowledgements remains.
     pub fn end(&mut self) -> io::Result<()> {
         self.stop.store(true, Ordering::Relaxed);
         match self.thread.take().map(JoinHandle::join) {
@@ -199,10 +180,7 @@ impl Drop for Bench {
     }
 }
 
-/// The program was successful, or what it said.
-///
-/// # Errors
-/// That.
+/// Turns a failed command's output into an error.
 pub fn succeeded(what: &str, output: &Output) -> io::Result<()> {
     let said = || [&*output.stdout, &*output.stderr].concat();
     match output.status.success() {
@@ -211,7 +189,7 @@ pub fn succeeded(what: &str, output: &Output) -> io::Result<()> {
     }
 }
 
-/// The door-keeper outside and the program inside.
+/// Kills both the wrapper on the host and the program in the namespace.
 fn end_with_children(child: &mut Child) -> io::Result<()> {
     let pid = child.id();
     let children = fs::read_to_string(format!("/proc/{pid}/task/{pid}/children")).unwrap_or_default();

@@ -1,33 +1,33 @@
-//! Every way in which a cluster can fall apart, up to symmetry, as data. Positions are relative: the
-//! first server of a picture (L) leads when it begins.
+//! Every network partition pattern, up to symmetry. Positions are relative: the first server of a pattern (L)
+//! is the leader at the start.
 
 use std::fmt;
 
 use crate::network::{Frames, Unheard};
 
-/// One way to fall apart.
+/// A partition pattern.
 #[derive(Clone, Debug)]
 pub struct Picture {
-    /// As a drawing: `L B | C` (parts), `L -/-> B` (one way), `L -/- B` (both ways).
+    /// A diagram: `L B | C` (partitions), `L -/-> B` (one direction), `L -/- B` (both directions).
     pub name: String,
-    /// How many servers it is for.
+    /// The cluster size.
     pub servers: usize,
     /// Which frames are lost, by position.
     pub unheard: Vec<Unheard>,
-    /// What must come of it.
+    /// The expected outcome.
     pub outcome: Outcome,
 }
 
-/// What must come of a picture.
+/// The expected outcome of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// These positions go on and notice nothing; what ran on the others is started on them.
+    /// These positions continue undisturbed and take over the groups of the others.
     Wins(Vec<usize>),
-    /// Two that do not reach each other: one of them goes on with everything, the other stops.
+    /// Of two disconnected servers, one takes over everything and the other stops.
     One,
-    /// No part has a quorum: everything stops, and comes back when the cables do.
+    /// No partition has a quorum: everything stops, and restarts when the links return.
     Nobody,
-    /// Not cut into parts: at most so many servers are put aside, the others are never shaken.
+    /// A partial partition: at most this many servers are excluded, and the others are undisturbed.
     Aside(usize),
 }
 
@@ -35,14 +35,14 @@ pub enum Outcome {
 const LETTERS: [char; 5] = ['L', 'B', 'C', 'D', 'E'];
 
 impl Picture {
-    /// Every picture of two servers with something that breaks their tie.
+    /// Every pattern of two servers with a tie-break.
     #[must_use]
     pub fn of_two() -> Vec<Self> {
         let apart = Self { outcome: Outcome::One, ..Self::split("L | B") };
         vec![apart, Self::one_way(2, 0, 1), Self::one_way(2, 1, 0)]
     }
 
-    /// Every picture of three servers, up to symmetry.
+    /// Every pattern of three servers, up to symmetry.
     #[must_use]
     pub fn of_three() -> Vec<Self> {
         let whole = [
@@ -62,8 +62,8 @@ impl Picture {
         whole.into_iter().chain(Self::firewalls(0)).chain(Self::firewalls(1)).collect()
     }
 
-    /// Every split of five servers, up to symmetry and the leader's place, one-way cuts, and what is
-    /// not transitive.
+    /// Every split of five servers, up to symmetry and the leader's position, plus one-way and non-transitive
+    /// cuts.
     #[must_use]
     pub fn of_five() -> Vec<Self> {
         let mut ring = Self::of(5, "ring L B C D E", Outcome::Aside(2));
@@ -98,7 +98,7 @@ impl Picture {
         ]
     }
 
-    /// Those of `all` whose drawing is `TASUKI_PICTURES`, where that is set.
+    /// Filters `all` by the diagram in `TASUKI_PICTURES`, if it is set.
     #[must_use]
     pub fn wanted(all: Vec<Self>) -> Vec<Self> {
         match std::env::var("TASUKI_PICTURES") {
@@ -109,7 +109,7 @@ impl Picture {
         }
     }
 
-    /// Parts between which nothing passes.
+    /// A complete partition.
     #[must_use]
     pub fn split(drawing: &str) -> Self {
         let parts: Vec<Vec<usize>> = drawing
@@ -130,7 +130,7 @@ impl Picture {
         picture
     }
 
-    /// Two servers that do not reach each other, and all others reach both.
+    /// Two servers cannot reach each other; all others reach both.
     fn chain(servers: usize, one: usize, other: usize) -> Self {
         let name = format!("{} -/- {}", LETTERS[one], LETTERS[other]);
         let mut picture = Self::of(servers, &name, Outcome::Aside(1));
@@ -145,17 +145,17 @@ impl Picture {
         picture
     }
 
-    /// One server whom nobody hears.
+    /// All frames from one server are lost.
     fn mute(servers: usize, from: usize) -> Self {
         Self::filtered(servers, from, false, Frames::All, "mute")
     }
 
-    /// One server that hears nobody.
+    /// All frames to one server are lost.
     fn deaf(servers: usize, to: usize) -> Self {
         Self::filtered(servers, to, true, Frames::All, "deaf")
     }
 
-    /// Some frames do not get into one server, or out of it, on any network.
+    /// Some frames to or from one server are lost on every network.
     fn filtered(servers: usize, one: usize, inward: bool, frames: Frames, what: &str) -> Self {
         let mut picture = Self::of(servers, &format!("{} {what}", LETTERS[one]), Outcome::Aside(1));
         let others = (0..servers).filter(|other| *other != one);
@@ -164,7 +164,7 @@ impl Picture {
         picture
     }
 
-    /// A firewall's rule too many at one server: heartbeats or calls do not get in, or out.
+    /// A stray firewall rule on one server blocks inbound or outbound heartbeats or calls.
     fn firewalls(one: usize) -> impl Iterator<Item = Self> {
         [
             (true, Frames::Heartbeats, "lets no heartbeats in"),
@@ -185,7 +185,7 @@ impl Picture {
         self.unheard.extend([unheard(one, other), unheard(other, one)]);
     }
 
-    /// The same with servers instead of positions.
+    /// Maps positions to servers.
     #[must_use]
     pub fn placed(&self, order: &[usize]) -> Vec<Unheard> {
         let at = |position: usize| order[position];

@@ -1,4 +1,4 @@
-//! One fault, measured: by a client outside, and by a probe on every server.
+//! Measures one fault, with an external client and a probe of every server.
 
 use std::{
     fmt,
@@ -18,39 +18,38 @@ use crate::{
     network::holders::{HolderProbe, Holders},
 };
 
-/// How often a probe looks at each server.
+/// The probe's sampling interval.
 const LOOK: Duration = Duration::from_millis(3);
-/// How long everything is watched before the fault, and after it is over.
+/// The observation time before the fault and after recovery.
 const CALM: Duration = Duration::from_millis(200);
 
-/// One fault and what came of it.
+/// The measurements of one fault.
 #[derive(Clone, Debug)]
 pub struct Round {
-    /// The fault.
     pub fault: Fault,
-    /// When it struck: nanoseconds of the boot clock.
+    /// When the fault was injected, in nanoseconds of the boot clock.
     pub struck: u64,
-    /// When the first answer came that shows that it is over; the same clock.
+    /// When the first response after recovery arrived, on the same clock.
     pub back: u64,
-    /// Who answered before.
+    /// The instance that answered before the fault.
     pub before: Answer,
-    /// Who answers now.
+    /// The instance that answers now.
     pub after: Answer,
-    /// The longest time without an answer that it brought.
+    /// The longest interval without a response.
     pub outage: Duration,
-    /// Questions that were not answered.
+    /// Failed requests.
     pub failed: usize,
-    /// Questions that got something else than an answer or silence: the client noticed.
+    /// Requests that failed with an error rather than a timeout.
     pub refused: usize,
-    /// How long two servers certainly held the address.
+    /// How long two servers were proven to hold the address.
     pub overlap: Duration,
-    /// How often two instances of the service answered in turn.
+    /// How often responses of two service instances interleaved.
     pub overlapping_answers: usize,
-    /// How long after the fault the last server was seen with the address, before it was free.
+    /// How long after the fault the old owner was last seen with the address.
     pub held: Option<Duration>,
-    /// Servers that have left the cluster meanwhile, or came back as another incarnation.
+    /// Servers that left the cluster or returned with a new incarnation.
     pub left: Vec<String>,
-    /// From the mending until everything was whole again.
+    /// From the repair until the cluster was healthy again.
     pub healed: Duration,
 }
 
@@ -77,13 +76,11 @@ impl fmt::Display for Round {
 }
 
 impl Cluster {
-    /// Lets a fault happen to the whole cluster, waits until the service is back and everything
-    /// whole again, and says what was seen meanwhile.
+    /// Injects a fault into a healthy cluster, waits for the service and the cluster to recover, and returns
+    /// the measurements.
     ///
-    /// # Errors
-    /// When something that must always hold did not: two holders of the address, a service that did
-    /// not come back or should not have noticed, a cluster that did not heal. With the last words of
-    /// the nodes.
+    /// Fails, with the nodes' last log lines, if two servers held the address, if the service did not return
+    /// or was needlessly interrupted, or if the cluster did not recover.
     pub fn suffer(&self, fault: Fault) -> io::Result<Round> {
         self.measure(fault)
             .and_then(|round| match round.broken() {
@@ -96,7 +93,7 @@ impl Cluster {
     fn measure(&self, fault: Fault) -> io::Result<Round> {
         self.await_whole()?;
         let (active, leader) = self.arrange(fault)?;
-        // Failures of the rounds before must not add up.
+        // Failure counts from earlier rounds must not accumulate.
         self.calls().reset_group(&self.data(active), GROUP)?;
         let members = self.incarnations()?;
         let probe = HolderProbe::start(self.lab(), self.address(), LOOK);
@@ -117,7 +114,7 @@ impl Cluster {
         let mended;
         let (after, over) = match fault.expectation() {
             Expectation::Unnoticed | Expectation::AnyInstance => {
-                // Long enough for everything that must not happen.
+                // Long enough for any unwanted reaction.
                 std::thread::sleep(watched);
                 mended = Instant::now();
                 fault.mend(self, active, leader)?;
@@ -133,7 +130,7 @@ impl Cluster {
             Expectation::Restarted | Expectation::OtherInstance | Expectation::OtherServer => {
                 let other = |answer: &Answer| *answer != before;
                 let back = came("no other answer", client.wait_for(LIMIT, other))?;
-                // The old holder's lease ends well before that.
+                // The old holder's lease expires well before that.
                 std::thread::sleep(watched);
                 mended = Instant::now();
                 fault.mend(self, active, leader)?;
@@ -169,7 +166,7 @@ impl Cluster {
         Ok(servers.into_iter().map(|server| (server.name, server.incarnation)).collect())
     }
 
-    /// Has the active server lead, or another one, where the fault asks for it.
+    /// Makes the active server the leader, or not the leader, as the fault requires.
     fn arrange(&self, fault: Fault) -> io::Result<(usize, usize)> {
         let now = || await_some("active server and leader", || Ok(self.active_and_leader().ok()));
         let (active, leader) = now()?;
@@ -184,7 +181,7 @@ impl Cluster {
 }
 
 impl Round {
-    /// What did not hold that must always hold.
+    /// The violated invariant, if any.
     #[must_use]
     pub fn broken(&self) -> Option<String> {
         let same_server = self.before.server == self.after.server;
@@ -210,19 +207,19 @@ impl Round {
     }
 }
 
-/// The boot clock, which every machine of a laboratory shares, in nanoseconds.
+/// The boot clock that all lab machines share, in nanoseconds.
 #[must_use]
 pub fn boot_clock() -> u64 {
     let now = clock_gettime(ClockId::CLOCK_BOOTTIME).map(Duration::from);
     now.map_or(0, |now| u64::try_from(now.as_nanos()).unwrap_or(u64::MAX))
 }
 
-/// Some time that is shorter than this.
+/// An arbitrary duration shorter than `span`.
 pub(super) fn any_of(span: Duration) -> Duration {
     span * u32::from(RandomState::new().hash_one(()).to_le_bytes()[0]) / 256
 }
 
-/// Silence is what a client on a poor network or a busy machine sees too.
+/// Timeouts do not count: a poor network or a busy host causes them too.
 fn refused(history: &History) -> usize {
     let refused =
         |outcome: &Result<Answer, String>| outcome.as_ref().is_err_and(|error| error != "no answer in time");
@@ -233,7 +230,7 @@ fn last_answer(history: &History) -> Option<Answer> {
     history.samples().iter().rev().find_map(|sample| sample.outcome.clone().ok())
 }
 
-/// When the server that held the address at the fault was seen with it for the last time.
+/// When the server that held the address at the fault was last seen with it.
 fn given_up(holders: &Holders, struck: Instant) -> Option<Duration> {
     let last = holders.runs().last()?;
     let held = holders.runs().iter().find(|run| run.from <= struck && run.to >= struck)?;

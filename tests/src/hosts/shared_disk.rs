@@ -1,4 +1,4 @@
-//! A disk that all servers reach: a loop device over a file, which ends with this.
+//! A shared disk for all servers: a file-backed loop device.
 
 use std::{
     fs::File,
@@ -7,17 +7,14 @@ use std::{
     process::Command,
 };
 
-/// See the module.
+/// A loop device that is detached on drop.
 pub struct SharedDisk {
     device: PathBuf,
     _file: tempfile::NamedTempFile,
 }
 
 impl SharedDisk {
-    /// A blank one of so many bytes.
-    ///
-    /// # Errors
-    /// Where there is no loop device to be had.
+    /// Creates a blank disk of `size` bytes. Fails if no loop device is available.
     pub fn new(size: u64) -> io::Result<Self> {
         let file = tempfile::NamedTempFile::new()?;
         File::options().write(true).open(file.path())?.set_len(size)?;
@@ -29,7 +26,6 @@ impl SharedDisk {
         Ok(Self { device, _file: file })
     }
 
-    /// The device.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.device

@@ -1,4 +1,4 @@
-//! What a cluster costs by its size: to form under a service that runs, to idle, and to lose a server.
+//! Measures how cluster size affects joining under load, idle cost and failover.
 
 use std::{
     io,
@@ -18,43 +18,40 @@ use crate::{
     numbers::Times,
 };
 
-/// How long nothing happens, and how often.
+/// The length and number of idle measurements.
 const IDLE: Duration = Duration::from_secs(5);
 const SPANS: usize = 5;
 
-/// One size, measured.
+/// The measurements for one cluster size.
 #[derive(Clone, Debug)]
 pub struct Size {
-    /// What the cluster has set by itself.
+    /// The value that the cluster chose automatically.
     pub detect: Duration,
-    /// From the first token until all are up, hear each other and vote as they should, and the service could lose
-    /// any of them.
+    /// From the first token until all servers are up, connected and have their intended votes, and the
+    /// service tolerates the loss of any one.
     pub joined: Duration,
-    /// The longest time without an answer meanwhile.
+    /// The longest interval without a response during the joins.
     pub gap: Duration,
-    /// The node of the leader when nothing happens.
+    /// The idle leader.
     pub leader: Idle,
-    /// That of the others: the middle one.
+    /// The median of the other idle nodes.
     pub other: Idle,
-    /// What one datagram and its answer at each beat cost a thread that does nothing else, in percent of a core.
+    /// The baseline: one datagram round trip per heartbeat interval, in percent of a core.
     pub bare: f64,
-    /// What a client sees when the server that runs the service, and does not lead, loses its power.
+    /// The outages when the active server, which is not the leader, loses power.
     pub lost: Times,
 }
 
-/// A node when nothing happens.
+/// The cost of an idle node.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Idle {
-    /// Processor and memory.
+    /// CPU and memory.
     pub usage: Usage,
-    /// Packets that its server sends in a second.
+    /// Packets per second sent by its server.
     pub packets: u64,
 }
 
-/// Measures one size.
-///
-/// # Errors
-/// When what runs is stopped because others join, when a join fails, or when a loss is not survived.
+/// Measures one size. Fails if a join fails or interrupts the service, or if a failover fails.
 pub fn measure(servers: usize, rounds: u64) -> io::Result<Size> {
     let (cluster, joined, gap) = form(servers)?;
     let detect = cluster.await_least_detect()?;
@@ -70,10 +67,8 @@ pub fn measure(servers: usize, rounds: u64) -> io::Result<Size> {
     Ok(Size { detect, joined, gap, leader, other, bare, lost: Times::new(outages) })
 }
 
-/// A cluster of so many servers, how long they took to join, and the longest time without an answer meanwhile.
-///
-/// # Errors
-/// When what runs is stopped because others join, or a join fails.
+/// Forms a cluster; also returns the duration of the joins and the longest interval without a response. Fails
+/// if a join fails or interrupts the service.
 pub fn form(servers: usize) -> io::Result<(Cluster, Duration, Duration)> {
     let cluster = Cluster::prepare(Make { servers, ..Make::automatic()? })?;
     let (joined, gap) = joins(&cluster).map_err(|error| {
@@ -82,7 +77,7 @@ pub fn form(servers: usize) -> io::Result<(Cluster, Duration, Duration)> {
     Ok((cluster, joined, gap))
 }
 
-/// All others join one after another, while a client asks the group on the first one.
+/// Joins the other servers one by one while a client polls the group on the first.
 fn joins(cluster: &Cluster) -> io::Result<(Duration, Duration)> {
     cluster.found()?;
     await_true("a group on the first server", || Ok(cluster.active_and_leader().is_ok()))?;
@@ -109,7 +104,7 @@ fn joins(cluster: &Cluster) -> io::Result<(Duration, Duration)> {
     Ok((joined, history.longest_gap().map_or(Duration::ZERO, |gap| gap.length())))
 }
 
-/// Of several spans, the middle one.
+/// The median of several measurements.
 fn idle(cluster: &Cluster) -> io::Result<(Idle, Idle)> {
     let (leader, other) = (0..SPANS).map(|_| idle_once(cluster)).collect::<io::Result<(Vec<_>, Vec<_>)>>()?;
     Ok((middle(leader), middle(other)))

@@ -1,4 +1,4 @@
-//! A web server on a machine of the laboratory that notes who looks at it when: how late monitors are.
+//! A web server on a lab machine that records when it is probed, to measure how late monitors run.
 
 use std::{
     collections::BTreeMap,
@@ -15,17 +15,14 @@ use crate::numbers::Times;
 
 type Looks = BTreeMap<String, Vec<Instant>>;
 
-/// It serves for as long as the program runs that made it.
+/// The server runs until the creating process exits.
 pub struct Watched {
     port: u16,
     looks: Arc<Mutex<Looks>>,
 }
 
 impl Watched {
-    /// On the loopback interface of a server.
-    ///
-    /// # Errors
-    /// When the server is off.
+    /// Listens on a server's loopback interface.
     pub fn on(cluster: &Cluster, server: usize) -> io::Result<Self> {
         let listener = cluster
             .lab()
@@ -35,14 +32,14 @@ impl Watched {
         let noted = looks.clone();
         thread::spawn(move || {
             for look in listener.incoming().flatten() {
-                // Whoever looks and does not ask is not noted.
+                // A connection without a request is not recorded.
                 let _ = serve(look, &noted);
             }
         });
         Ok(Self { port, looks })
     }
 
-    /// So many monitors that look at it from one server, as sections of a configuration.
+    /// Configuration sections for `count` monitors that probe it from one server.
     #[must_use]
     pub fn monitors(&self, count: usize, interval: Duration, server: usize) -> String {
         let mut text = String::new();
@@ -59,12 +56,12 @@ impl Watched {
         text
     }
 
-    /// Begins to note anew.
+    /// Clears the recorded probes.
     pub fn forget(&self) {
         self.looks().clear();
     }
 
-    /// How many have looked more than once, and what they were later than their interval.
+    /// The number of monitors that probed more than once, and their delays beyond the interval.
     #[must_use]
     pub fn late(&self, interval: Duration) -> (usize, Times) {
         let looks = self.looks();

@@ -1,18 +1,17 @@
-//! What a node's view of the cluster lacks of being whole.
+//! Checks whether a node's status shows a fully healthy cluster.
 
 use tasuki_proto::v1 as wire;
 
 use super::GROUP;
 
-/// So many servers vote at most.
+/// The maximum number of voters.
 const VOTERS: usize = 5;
 
-/// Whether a group runs.
 pub fn online(group: &wire::GroupStatus) -> bool {
     group.state == i32::from(wire::RunState::Online)
 }
 
-/// What a node's view of the cluster lacks of being whole.
+/// Why the cluster is not fully healthy, if it is not.
 pub fn missing(status: &wire::ClusterStatusResponse) -> Option<String> {
     missing_servers(status).or_else(|| match status.groups.iter().find(|group| group.name == GROUP) {
         Some(group) if online(group) => None,
@@ -20,13 +19,13 @@ pub fn missing(status: &wire::ClusterStatusResponse) -> Option<String> {
     })
 }
 
-/// Which group is not where it belongs.
+/// A group that is not on its home server.
 pub fn not_at_home(status: &wire::ClusterStatusResponse) -> Option<String> {
     let away = status.groups.iter().find(|group| !online(group) || group.server != group.home)?;
     Some(format!("{} is not online at home: {}", away.name, away.reason))
 }
 
-/// What a node's view of the servers lacks of being whole.
+/// Why the servers are not fully healthy, if they are not.
 pub fn missing_servers(status: &wire::ClusterStatusResponse) -> Option<String> {
     unheard(status).or_else(|| match &status.survival {
         Some(survival) if survival.survives && survival.stranded.is_empty() => None,
@@ -34,7 +33,7 @@ pub fn missing_servers(status: &wire::ClusterStatusResponse) -> Option<String> {
     })
 }
 
-/// Who is not there as he should be.
+/// A server that is not fully up and connected.
 pub fn unheard(status: &wire::ClusterStatusResponse) -> Option<String> {
     if !status.confirmed {
         return Some("no quorum".to_owned());
@@ -52,7 +51,7 @@ pub fn unheard(status: &wire::ClusterStatusResponse) -> Option<String> {
         if !up || server.silent || !(server.voter || enough) {
             return Some(format!("{} is not up, silent, or has no vote", server.name));
         }
-        // After a reboot the registry has the old incarnation up until its lease has run out.
+        // After a reboot the registry shows the old incarnation as up until its lease expires.
         if server.name == status.seen_from && server.lease_left_ms.is_none() {
             return Some(format!("{} has no lease yet", server.name));
         }

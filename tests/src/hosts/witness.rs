@@ -1,4 +1,4 @@
-//! A witness process on the machine outside, where the client is.
+//! A witness process on the client's machine.
 
 use std::{
     fs::{self, OpenOptions},
@@ -14,10 +14,9 @@ use tasuki_proto::v1 as wire;
 use super::{Cluster, Version, await_true};
 use crate::network::Network;
 
-/// Its name.
 pub const WITNESS: &str = "ruru";
 
-/// A witness that has joined a cluster, and ends with this.
+/// A witness that has joined a cluster. It is stopped on drop.
 pub struct Witness<'a> {
     cluster: &'a Cluster,
     folder: PathBuf,
@@ -26,16 +25,13 @@ pub struct Witness<'a> {
 }
 
 impl<'a> Witness<'a> {
-    /// What the configuration says of it: [`super::Make::cluster`].
+    /// Its configuration, for [`super::Make::cluster`].
     #[must_use]
     pub fn section(kind: &str) -> String {
         format!("\n[[witness]]\nname = \"{WITNESS}\"\naddress = \"10.77.0.1\"\nkind = \"{kind}\"\n")
     }
 
-    /// Lets it join, and starts it.
-    ///
-    /// # Errors
-    /// When it cannot join.
+    /// Joins the witness and starts it.
     pub fn join(cluster: &'a Cluster) -> io::Result<Self> {
         let folder = cluster.lab().folder().join(WITNESS);
         let token = cluster.calls().token(&cluster.data(0), WITNESS)?;
@@ -55,10 +51,6 @@ impl<'a> Witness<'a> {
         Ok(witness)
     }
 
-    /// Starts its process.
-    ///
-    /// # Errors
-    /// When it cannot be started.
     pub fn start(&mut self) -> io::Result<()> {
         let log = OpenOptions::new().create(true).append(true).open(self.log())?;
         let mut command = self.cluster.lab().client().command(&self.version.program);
@@ -72,15 +64,12 @@ impl<'a> Witness<'a> {
         self.folder.with_extension("log")
     }
 
-    /// What it is started with from the next start on.
+    /// Sets the version that it runs from its next start.
     pub fn run_as(&mut self, version: Version) {
         self.version = version;
     }
 
-    /// Ends it like a machine that loses its power.
-    ///
-    /// # Errors
-    /// When it cannot be ended.
+    /// Kills it, as a power loss would.
     pub fn kill(&mut self) -> io::Result<()> {
         let processes = self.cluster.lab().client().processes()?;
         for process in processes.iter().filter(|process| process.words.iter().any(|word| word == "witness")) {
@@ -97,10 +86,7 @@ impl<'a> Witness<'a> {
         status.servers.iter().find(|one| one.name == WITNESS).map(|witness| witness.state)
     }
 
-    /// Waits until both servers say so of it.
-    ///
-    /// # Errors
-    /// When they do not.
+    /// Waits until both servers report this state for it.
     pub fn await_state(&self, wanted: wire::ServerState) -> io::Result<()> {
         let both = || Ok((0..2).all(|server| self.state(server) == Some(i32::from(wanted))));
         await_true("what the servers say of the witness", both)

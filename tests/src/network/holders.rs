@@ -1,5 +1,5 @@
-//! Who holds a floating address, looked up on the servers themselves: the answers that a client
-//! gets say nothing of a second holder whose frames did not arrive.
+//! Samples the servers to see which one holds a floating IP address. A client's responses would not reveal a
+//! second holder whose frames are lost.
 
 use std::{
     fmt,
@@ -18,14 +18,14 @@ use nix::sched::{CloneFlags, setns};
 
 use super::Lab;
 
-/// A thread that looks at every server, again and again.
+/// A thread that polls every server.
 pub struct HolderProbe {
     stop: Arc<AtomicBool>,
     thread: Option<JoinHandle<Holders>>,
 }
 
 impl HolderProbe {
-    /// Starts to look for `address` on all servers, each at every `every` (a few milliseconds).
+    /// Starts polling all servers for `address` at the interval `every` (a few milliseconds).
     #[must_use]
     pub fn start(lab: &Arc<Lab>, address: IpAddr, every: Duration) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
@@ -44,7 +44,7 @@ impl HolderProbe {
         Self { stop, thread: Some(thread) }
     }
 
-    /// Ends it: what was seen.
+    /// Stops polling and returns the observations.
     #[must_use]
     pub fn finish(mut self) -> Holders {
         self.stop.store(true, Ordering::Relaxed);
@@ -62,37 +62,36 @@ impl Drop for HolderProbe {
     }
 }
 
-/// A time during which every look at one server found the address.
+/// An interval in which every sample of one server found the address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Run {
-    /// The server.
     pub server: String,
-    /// When the first look that found it was over.
+    /// The end of the first sample that found it.
     pub from: Instant,
-    /// When the last look that found it began: up to here it certainly was there.
+    /// The start of the last sample that found it, so the address was present until then.
     pub to: Instant,
     open: bool,
 }
 
-/// Who held the address when.
+/// The history of the address's holders.
 #[derive(Clone, Debug, Default)]
 pub struct Holders {
     runs: Vec<Run>,
-    /// Looks that failed although the server was on; they count as "not there".
+    /// Samples that failed although the server was on; they count as "absent".
     failed: u32,
     looks: u64,
 }
 
-/// One server after another.
+/// A change of holder.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HandOver {
-    /// Who had the address.
+    /// The previous holder.
     pub from: String,
-    /// Who had it next.
+    /// The next holder.
     pub to: String,
-    /// How long both certainly had it: zero, unless something is badly wrong.
+    /// How long both were proven to hold it. Must be zero.
     pub overlap: Duration,
-    /// How long nobody had it, as far as was looked.
+    /// How long no server was seen with it.
     pub gap: Duration,
 }
 
@@ -110,13 +109,13 @@ impl fmt::Display for HandOver {
 }
 
 impl Holders {
-    /// All runs, by their beginning.
+    /// All runs, ordered by start.
     #[must_use]
     pub fn runs(&self) -> &[Run] {
         &self.runs
     }
 
-    /// Looks made, and how many of them failed on a server that was on.
+    /// The number of samples, and of those that failed on a running server.
     #[must_use]
     pub fn looks(&self) -> (u64, u32) {
         (self.looks, self.failed)
@@ -165,7 +164,7 @@ impl Holders {
         self.note(lab.name(server), found, before, Instant::now());
     }
 
-    /// Takes one look at one server that lasted from `before` to `after`.
+    /// Records one sample of a server, taken between `before` and `after`.
     pub(crate) fn note(&mut self, server: &str, found: bool, before: Instant, after: Instant) {
         let run = self.runs.iter_mut().rev().find(|run| run.open && run.server == server);
         match (run, found) {
@@ -184,7 +183,7 @@ fn overlap(one: &Run, other: &Run) -> Duration {
 }
 
 pub(crate) fn init_of(lab: &Lab, server: usize) -> Option<i32> {
-    // Without the lock: switching a server on or off holds it for long.
+    // Avoid the lock, which is held for long while a server is powered on or off.
     match lab.servers[server].init.load(Ordering::Acquire) {
         0 => None,
         init => Some(init),
@@ -195,8 +194,8 @@ fn has_address(init: i32, address: IpAddr) -> io::Result<bool> {
     Ok(addresses_of(init)?.contains(&address))
 }
 
-/// All addresses of a server's network. Enters it for one look only: whoever stays inside keeps it
-/// alive after the machine is dead.
+/// All addresses in a server's network namespace. Enters it only briefly, because a thread inside would keep
+/// it alive after the machine has died.
 pub(crate) fn addresses_of(init: i32) -> io::Result<Vec<IpAddr>> {
     let outside = File::open("/proc/thread-self/ns/net")?;
     setns(File::open(format!("/proc/{init}/ns/net"))?, CloneFlags::CLONE_NEWNET)?;

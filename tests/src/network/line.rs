@@ -1,4 +1,4 @@
-//! Lines that are longer or narrower than a switch in the same room.
+//! Adds latency or a bandwidth limit to a server's links.
 
 use std::{
     io::{self, BufRead, BufReader},
@@ -8,7 +8,7 @@ use std::{
 
 use super::{Lab, Machine, Network, port};
 
-/// The way to a server that is far away, for as long as this lives.
+/// Delays a server's traffic until dropped.
 #[derive(Debug)]
 pub struct FarAway(Vec<Child>);
 
@@ -22,10 +22,7 @@ impl Drop for FarAway {
 }
 
 impl Lab {
-    /// From now on everything takes so long to a server, and as long back. Needs Python.
-    ///
-    /// # Errors
-    /// When the server is off, or nobody can pass the frames on.
+    /// Delays a server's traffic by `each_way` in both directions. Needs Python.
     pub fn move_away(&self, server: usize, each_way: Duration) -> io::Result<FarAway> {
         let power = self.power(server);
         if power.machine.is_none() {
@@ -56,10 +53,8 @@ impl Lab {
         Ok(far)
     }
 
-    /// From now on only so much fits through a server's cables in a second, each way.
-    ///
-    /// # Errors
-    /// When the server is off, or this machine's kernel cannot hold frames back.
+    /// Limits a server's links to `bits` per second in each direction. Needs traffic shaping in the host's
+    /// kernel.
     pub fn narrow(&self, server: usize, bits: u32) -> io::Result<()> {
         let power = self.power(server);
         let Some(machine) = &power.machine else { return Err(self.is_off(server)) };

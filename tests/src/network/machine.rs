@@ -1,5 +1,5 @@
-//! One machine of the laboratory: network, processes and mounts of its own, held by a first process
-//! whose end is a power loss. The kernel ends every other process inside before that end is seen.
+//! A lab machine: network, pid and mount namespaces held by an init process, whose exit simulates a power
+//! loss. The kernel kills every other process inside before that exit is reported.
 
 use std::{
     fs::{self, File},
@@ -15,8 +15,7 @@ use nix::{
     unistd::Pid,
 };
 
-/// The first process inside. It collects orphans, as an init does, and ends when its input is
-/// closed: nothing survives a test that dies.
+/// The machine's init. It reaps orphans and exits when its input closes, so nothing survives a crashed test.
 const INIT: &str = r#"
 exec 3<&0 </dev/null
 if [ -n "$1" ]; then mount --bind "$1" /proc/sys/kernel/random/boot_id || exit 1; fi
@@ -29,7 +28,7 @@ exec 3<&-
 wait $!
 "#;
 
-/// A machine that is switched on; dropped, it loses its power.
+/// A running machine. Dropping it simulates a power loss.
 #[derive(Debug)]
 pub struct Machine {
     holder: Child,
@@ -38,10 +37,7 @@ pub struct Machine {
 }
 
 impl Machine {
-    /// Switches a machine on. With `boot_id`, the file's content is what its kernel names this boot.
-    ///
-    /// # Errors
-    /// When namespaces cannot be made.
+    /// Boots a machine. The content of the file `boot_id`, if given, becomes its boot ID.
     pub fn switch_on(boot_id: Option<&Path>) -> io::Result<Self> {
         let mut holder = Command::new("unshare")
             .args(["--net", "--pid", "--mount", "--fork", "--mount-proc", "--kill-child=KILL", "--"])
@@ -60,21 +56,21 @@ impl Machine {
             let failed = holder.wait_with_output()?;
             return Err(io::Error::other(String::from_utf8_lossy(&failed.stderr).trim().to_owned()));
         }
-        // The last thing that may be said on it; a full pipe must not stop the machine.
+        // Nothing more is read from it, and a full pipe must not block the machine.
         holder.stderr = None;
         let init = child_of(holder.id())
             .ok_or_else(|| io::Error::other("the machine's first process is not there"))?;
         Ok(Self { holder, init, _alive: alive })
     }
 
-    /// The first process, as seen from outside.
+    /// The host pid of the machine's init.
     #[must_use]
     pub fn init(&self) -> i32 {
         self.init
     }
 
-    /// A command that runs inside. What is killed by its handle is only the door-keeper outside: to
-    /// kill what runs inside, find it with [`processes`](Self::processes).
+    /// A command that runs in the machine. Killing its handle kills only the wrapper on the host; find the
+    /// real process with [`processes`](Self::processes).
     #[must_use]
     pub fn command(&self, program: impl AsRef<std::ffi::OsStr>) -> Command {
         let mut command = Command::new("nsenter");
@@ -82,12 +78,9 @@ impl Machine {
         command
     }
 
-    /// Runs `ip` once for all these lines.
-    ///
-    /// # Errors
-    /// When one of them fails; later ones are not tried.
+    /// Runs these lines as one `ip` batch, which stops at the first failure.
     pub fn ip(&self, lines: &str) -> io::Result<()> {
-        // Not among the processes inside: lines name other machines by their first process.
+        // Stay in the host's pid namespace: the lines name other machines by the host pid of their init.
         let mut child = Command::new("nsenter")
             .args(["--net", "--target", &self.init.to_string(), "--", "ip", "-batch", "-"])
             .stdin(Stdio::piped())
@@ -104,10 +97,7 @@ impl Machine {
         }
     }
 
-    /// All processes inside but the first ones.
-    ///
-    /// # Errors
-    /// When `/proc` cannot be read.
+    /// All processes in the machine except its init processes.
     pub fn processes(&self) -> io::Result<Vec<Process>> {
         let inside = fs::read_link(format!("/proc/{}/ns/pid", self.init))?;
         let mut found = Vec::new();
@@ -122,10 +112,7 @@ impl Machine {
         Ok(found)
     }
 
-    /// Runs `work` on a thread in this machine's network.
-    ///
-    /// # Errors
-    /// When the machine is off.
+    /// Runs `work` on a thread in this machine's network namespace.
     pub fn on_network<T: Send>(&self, work: impl FnOnce() -> T + Send) -> io::Result<T> {
         let network = File::open(format!("/proc/{}/ns/net", self.init))?;
         std::thread::scope(|scope| {
@@ -138,9 +125,6 @@ impl Machine {
     }
 
     /// Whether this interface is up and has a carrier.
-    ///
-    /// # Errors
-    /// When the machine is off.
     pub fn has_carrier(&self, interface: &str) -> io::Result<bool> {
         let wanted = InterfaceFlags::IFF_UP | InterfaceFlags::IFF_LOWER_UP;
         self.on_network(|| {
@@ -152,20 +136,19 @@ impl Machine {
 
 impl Drop for Machine {
     fn drop(&mut self) {
-        // Of two kills one may come too late, which is as good.
+        // The process may be gone already.
         let _ = kill(Pid::from_raw(self.init), Signal::SIGKILL);
         let _ = self.holder.wait();
     }
 }
 
-/// A process, as seen from outside.
+/// A process, as seen from the host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Process {
-    /// Its number outside.
+    /// Its host pid.
     pub pid: i32,
-    /// Its command line.
     pub words: Vec<String>,
-    /// Ended, but not collected yet.
+    /// It is a zombie.
     pub ended: bool,
 }
 
@@ -178,10 +161,6 @@ impl Process {
         Some(Self { pid, words, ended })
     }
 
-    /// Sends it a signal.
-    ///
-    /// # Errors
-    /// When it is not there.
     pub fn signal(&self, signal: Signal) -> io::Result<()> {
         Ok(kill(Pid::from_raw(self.pid), signal)?)
     }
@@ -204,14 +183,14 @@ fn parent_of(pid: i32) -> Option<i32> {
     stat_fields(pid)?.get(1)?.parse().ok()
 }
 
-/// What follows the name in `/proc/PID/stat`: state, parent, …
+/// The fields after the name in `/proc/PID/stat`: state, parent, …
 fn stat_fields(pid: i32) -> Option<Vec<String>> {
     let text = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     let (_, rest) = text.rsplit_once(')')?;
     Some(rest.split_whitespace().take(2).map(str::to_owned).collect())
 }
 
-/// The process that notices that the test is gone.
+/// Whether this is the process that detects the test's exit.
 fn is_keeper(pid: i32) -> bool {
     fs::read(format!("/proc/{pid}/cmdline")).is_ok_and(|line| line == b"cat\0")
 }

@@ -1,7 +1,6 @@
-//! Who hears whom: the switches lose every frame from one server to another, in one direction, on
-//! both networks, from one moment on. The link stays, and the client is heard by all. Frames are
-//! known by their sender's hardware address, so announcements of floating addresses are lost too.
-//! Needs nftables.
+//! Network partitions: the switches drop frames from one server to another, in one direction, on both
+//! networks. Links stay up and the client is unaffected. Frames are matched by source MAC address, so
+//! announcements of floating IP addresses are dropped too. Needs nftables.
 
 use std::{
     io::{self, Write},
@@ -13,29 +12,25 @@ use super::{Lab, Machine, Network, port};
 /// Frames from the first server do not reach the second.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Unheard {
-    /// Who speaks.
     pub from: usize,
-    /// Who does not hear it.
     pub to: usize,
-    /// Which of them.
     pub frames: Frames,
 }
 
 /// Which frames are lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Frames {
-    /// Every one.
     All,
-    /// Heartbeats, as where a firewall lets their port out and not in.
+    /// Heartbeats only, as when a firewall blocks their port inbound.
     Heartbeats,
-    /// What is sent to the port for calls: the receiver can be called by nobody, and calls all others.
+    /// Frames to the gRPC port: the receiver cannot be called, but can call all others.
     Calls,
 }
 
 impl Frames {
     const ALL: [Self; 3] = [Self::All, Self::Heartbeats, Self::Calls];
 
-    /// As a rule has it.
+    /// The nftables match expression.
     fn matched(self) -> &'static str {
         match self {
             Self::All => "",
@@ -46,7 +41,7 @@ impl Frames {
 }
 
 impl Lab {
-    /// Why frames cannot be lost by their sender here, if so.
+    /// Why this host cannot filter frames by sender, if it cannot.
     #[must_use]
     pub fn impossible_to_part() -> Option<String> {
         if let Some(why) = Self::impossible() {
@@ -68,10 +63,7 @@ impl Lab {
         tried.err().map(|error| format!("this machine's kernel cannot lose frames by their sender: {error}"))
     }
 
-    /// From now on exactly these pairs are cut, all at one moment; nothing mends everything.
-    ///
-    /// # Errors
-    /// When one of the servers is off.
+    /// Atomically blocks exactly these pairs. An empty list heals all partitions.
     pub fn part(&self, unheard: &[Unheard]) -> io::Result<()> {
         let mut lines = AFRESH.to_owned();
         for network in Network::ALL {
@@ -93,10 +85,10 @@ impl Lab {
     }
 }
 
-/// One transaction with what follows: there is no moment without the table.
+/// Runs in one transaction with the new rules, so the table is never absent.
 const AFRESH: &str = "add table netdev cut\ndelete table netdev cut\nadd table netdev cut\n";
 
-/// The hardware address of a server on a network, over all its boots.
+/// A server's MAC address on a network, constant across boots.
 pub(super) fn hardware_address(server: usize, network: Network) -> String {
     format!("02:77:00:00:{:02x}:{:02x}", network as u8, server + 1)
 }

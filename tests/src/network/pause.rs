@@ -1,6 +1,5 @@
-//! A server that stands still: guard, node and everything that runs under them, frozen at one moment
-//! by the freezer of control groups and thawed later, as a host does with a virtual machine. Its
-//! network's kernel lives on, and takes in what comes meanwhile.
+//! Pauses a server as a hypervisor pauses a virtual machine: the cgroup freezer stops its guard, node and
+//! resources at once. Its network stack keeps running and queues incoming packets.
 
 use std::{fs, io, path::PathBuf};
 
@@ -9,18 +8,15 @@ use super::{Lab, presence::control_group};
 /// A server that can be frozen.
 #[derive(Debug)]
 pub struct Pause {
-    /// What guard and node are in.
+    /// The cgroup of the guard and the node.
     own: PathBuf,
-    /// What their resources are in.
+    /// The cgroup of the resources.
     resources: PathBuf,
 }
 
 impl Lab {
-    /// Puts the guard and the node of a server where they can be frozen. A node that starts later is
-    /// in there too.
-    ///
-    /// # Errors
-    /// When there are no control groups (version 2) with a freezer, or nothing runs on the server.
+    /// Moves a server's guard and node into a cgroup that can be frozen; later nodes inherit it. Needs cgroup
+    /// v2 with the freezer, and a running guard.
     pub fn can_pause(&self, server: usize) -> io::Result<Pause> {
         let missing = || io::Error::other("there are no control groups (version 2) here");
         let resources = control_group(self, server).ok_or_else(missing)?;
@@ -39,18 +35,11 @@ impl Lab {
 }
 
 impl Pause {
-    /// Everything stands still.
-    ///
-    /// # Errors
-    /// When the kernel does not.
     pub fn freeze(&self) -> io::Result<()> {
         self.set("1")
     }
 
-    /// Everything goes on: first what runs under the guard, which is the worse order.
-    ///
-    /// # Errors
-    /// When the kernel does not.
+    /// Thaws the resources before the guard, which is the worst-case order.
     pub fn thaw(&self) -> io::Result<()> {
         self.set("0")
     }
@@ -63,7 +52,7 @@ impl Pause {
 
 impl Drop for Pause {
     fn drop(&mut self) {
-        // What is frozen could not be killed with its machine.
+        // Frozen processes could not be killed with their machine.
         let _thawed = self.thaw();
         let _it_goes_with_its_last_process = fs::remove_dir(&self.own);
     }

@@ -1,5 +1,5 @@
-//! What runs where, looked up on the servers themselves: for each group, who holds its floating
-//! address, and who has a process of it. A thread looks at everything again and again.
+//! Samples the servers to see where each group runs: which server holds its floating IP address, and which
+//! has its processes.
 
 use std::{
     collections::BTreeMap,
@@ -20,28 +20,26 @@ use super::{
     holders::{Holders, Run, addresses_of, init_of},
 };
 
-/// A group to look for.
+/// A group to track.
 #[derive(Clone, Debug)]
 pub struct Sought {
-    /// Its name.
     pub group: String,
-    /// Its floating address.
     pub address: IpAddr,
-    /// The resource that is a process.
+    /// The name of its process resource.
     pub resource: String,
 }
 
-/// Where each group was when.
+/// The history of each group's location.
 #[derive(Clone, Debug, Default)]
 pub struct Presence {
-    /// By group: who held its address.
+    /// By group: the holders of its address.
     pub addresses: BTreeMap<String, Holders>,
-    /// By group: who had processes of it. Frozen ones are processes too.
+    /// By group: the servers that had its processes, including frozen ones.
     pub processes: BTreeMap<String, Holders>,
 }
 
 impl Presence {
-    /// Every run of a group, of address and processes, by its beginning.
+    /// Every run of a group's address and processes, ordered by start.
     #[must_use]
     pub fn runs(&self, group: &str) -> Vec<Run> {
         let both = [&self.addresses, &self.processes];
@@ -54,7 +52,7 @@ impl Presence {
         runs
     }
 
-    /// The time during which two servers certainly had something of one group.
+    /// How long two servers were proven to run parts of the same group.
     #[must_use]
     pub fn overlap(&self) -> Duration {
         let of_group = |group: &String| {
@@ -69,14 +67,14 @@ impl Presence {
     }
 }
 
-/// The thread.
+/// The sampling thread.
 pub struct PresenceProbe {
     stop: Arc<AtomicBool>,
     thread: Option<JoinHandle<Presence>>,
 }
 
 impl PresenceProbe {
-    /// Starts to look for these groups on all servers, each at every `every` (a few milliseconds).
+    /// Starts polling all servers for these groups at the interval `every` (a few milliseconds).
     #[must_use]
     pub fn start(lab: &Arc<Lab>, sought: Vec<Sought>, every: Duration) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
@@ -95,7 +93,7 @@ impl PresenceProbe {
         Self { stop, thread: Some(thread) }
     }
 
-    /// Ends it: what was seen.
+    /// Stops polling and returns the observations.
     #[must_use]
     pub fn finish(mut self) -> Presence {
         self.stop.store(true, Ordering::Relaxed);
@@ -115,7 +113,7 @@ impl Drop for PresenceProbe {
 
 fn look(presence: &mut Presence, lab: &Lab, server: usize, sought: &[Sought]) {
     let before = Instant::now();
-    // A look that failed is no look.
+    // Discard a failed sample.
     let found = init_of(lab, server).map_or(Some(Vec::new()), |init| addresses_of(init).ok());
     let after = Instant::now();
     let name = lab.name(server);
@@ -131,14 +129,14 @@ fn look(presence: &mut Presence, lab: &Lab, server: usize, sought: &[Sought]) {
     }
 }
 
-/// Whether the resource's control group has a process in it; the kernel keeps count.
+/// Whether the resource's cgroup is populated.
 fn has_process(lab: &Lab, server: usize, sought: &Sought) -> bool {
     let Some(group) = control_group(lab, server) else { return false };
     let events = group.join(format!("{}.{}", sought.group, sought.resource)).join("cgroup.events");
     fs::read_to_string(events).is_ok_and(|text| text.lines().any(|line| line == "populated 1"))
 }
 
-/// Where a server's guard keeps its control groups, where there are any.
+/// The root of a guard's cgroups, if it has any.
 #[must_use]
 pub fn control_group(lab: &Lab, server: usize) -> Option<PathBuf> {
     let folder = fs::metadata(lab.data_dir(server)).ok()?;

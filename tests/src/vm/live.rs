@@ -1,4 +1,4 @@
-//! A machine that is told what to do while it runs, and whose power goes when whoever looks at it wants.
+//! A virtual machine that a test controls while it runs, and can power off at any moment.
 
 use std::{
     io::{self, BufRead, BufReader, Write},
@@ -13,7 +13,7 @@ use tempfile::TempDir;
 
 use super::{Kit, Machine, watch::LIMIT};
 
-/// A machine that can be booted again and again, on the same disks.
+/// A machine that can be booted repeatedly on the same disks.
 #[derive(Debug)]
 pub struct Packed {
     kit: Kit,
@@ -23,7 +23,7 @@ pub struct Packed {
     more: Vec<String>,
 }
 
-/// One that runs.
+/// A running machine.
 #[derive(Debug)]
 pub struct Live {
     name: String,
@@ -46,11 +46,7 @@ impl Console {
 }
 
 impl Kit {
-    /// Packs one of two machines that a cable joins: its plug and the other one's are in this folder. It has
-    /// a file `me` with its number.
-    ///
-    /// # Errors
-    /// When it cannot be packed.
+    /// Packs one of two linked machines, whose sockets are in `plugs`. Its file `me` contains its number.
     pub fn packed(&self, machine: &Machine, number: usize, plugs: &Path) -> Result<Packed, String> {
         let folder = tempfile::tempdir().map_err(|error| error.to_string())?;
         let mut machine = machine.clone();
@@ -62,10 +58,7 @@ impl Kit {
 }
 
 impl Packed {
-    /// Starts it; the name is for messages.
-    ///
-    /// # Errors
-    /// When QEMU does not start.
+    /// Boots the machine; `name` is used in messages.
     pub fn boot(&self, name: &str) -> Result<Live, String> {
         let mut qemu = self.kit.command(&self.first, &self.disks, &self.more);
         let mut child = qemu.stdin(Stdio::piped()).spawn().map_err(|error| error.to_string())?;
@@ -88,11 +81,8 @@ impl Packed {
 }
 
 impl Live {
-    /// Waits until that many lines of the console begin so, from this line on; the last one's number, and its
-    /// rest.
-    ///
-    /// # Errors
-    /// When the machine ends before, or takes longer than any machine does.
+    /// Waits for `count` console lines with the prefix `begin`, starting at line `from`. Returns the last
+    /// one's number and the text after the prefix. Fails if the machine ends or times out.
     pub fn until(&self, from: usize, begin: &str, count: usize) -> Result<(usize, String), String> {
         let end = Instant::now() + LIMIT;
         let mut lines = self.console.lines();
@@ -111,16 +101,13 @@ impl Live {
         }
     }
 
-    /// Gives it an order.
-    ///
-    /// # Errors
-    /// When it has ended.
+    /// Sends a command to the machine.
     pub fn order(&mut self, words: &str) -> io::Result<()> {
         writeln!(self.orders, "{words}")?;
         self.orders.flush()
     }
 
-    /// Takes its power; all that was on its console until then.
+    /// Cuts the power and returns the console output.
     #[must_use]
     pub fn cut(mut self) -> Vec<String> {
         self.end();

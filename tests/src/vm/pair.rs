@@ -1,4 +1,4 @@
-//! Two machines on one cable, with disks that both have. Both are watched, on one clock.
+//! Two linked virtual machines with shared disks, recorded on one clock.
 
 use std::{
     path::{Path, PathBuf},
@@ -12,7 +12,7 @@ use super::{
     watch::{LIMIT, watch},
 };
 
-/// QEMU's words for one end of a cable between two machines, whose plugs are in this folder.
+/// QEMU's arguments for one end of the link, whose sockets are in `plugs`.
 pub(super) fn cable(plugs: &Path, number: usize) -> Vec<String> {
     let plug = |number: usize| plugs.join(format!("plug-{number}")).display().to_string();
     let (mine, other) = (plug(number), plug(1 - number));
@@ -22,11 +22,8 @@ pub(super) fn cable(plugs: &Path, number: usize) -> Vec<String> {
 }
 
 impl Kit {
-    /// Boots two machines, each with a file `me` that has its number, and watches them until the first one
-    /// has come to its end. The disks of the first are those of both.
-    ///
-    /// # Errors
-    /// When one of them cannot be started, or the first neither resets nor ends.
+    /// Boots two machines, each with its number in a file `me`, and records them until the first one ends.
+    /// Both use the first machine's disks.
     pub fn run_pair(
         &self,
         scenario: &str,

@@ -1,4 +1,4 @@
-//! What is seen of a machine from outside: its console, and its end.
+//! Records a virtual machine's console and how it ended.
 
 use std::{
     io::{BufRead, BufReader},
@@ -11,9 +11,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// A machine that takes longer than this is broken, or the one it runs on is.
+/// A longer run means that the machine or the host is broken.
 pub(super) const LIMIT: Duration = Duration::from_secs(150);
-/// How often it is asked whether nobody looks any more.
+/// The interval between checks for cancellation.
 const LOOK: Duration = Duration::from_millis(100);
 
 /// How a machine ended.
@@ -21,41 +21,40 @@ const LOOK: Duration = Duration::from_millis(100);
 pub enum Ended {
     /// It was reset.
     Reset,
-    /// Its scenario came to its end.
+    /// Its scenario finished.
     InOrder,
     /// Its power was cut.
     Cut,
-    /// It ran still when nobody looked any more.
+    /// It was still running when the recording stopped.
     Running,
 }
 
-/// What was seen of a machine from outside.
+/// The recording of one run.
 #[derive(Debug)]
 pub struct Seen {
-    /// How it ended.
     pub ended: Ended,
-    /// When, since it was started.
+    /// The time from start to end.
     pub at: Duration,
-    /// What was on its console, and when.
+    /// The console lines, with their times.
     pub lines: Vec<(Duration, String)>,
 }
 
 impl Seen {
-    /// When a line that begins so first appeared, and the rest of it.
+    /// The time of the first line with this prefix, and the text after the prefix.
     #[must_use]
     pub fn mark(&self, begin: &str) -> Option<(Duration, &str)> {
         self.lines.iter().find_map(|(at, line)| Some((*at, line.strip_prefix(begin)?.trim())))
     }
 
-    /// The console, for a message.
+    /// The console output, for a failure message.
     #[must_use]
     pub fn console(&self) -> String {
         self.lines.iter().map(|(at, line)| format!("{:7.2} {line}\n", at.as_secs_f64())).collect()
     }
 }
 
-/// Reads the console until the machine ends, is cut, or all is over, and tells of its lines. Times
-/// are counted from `began`.
+/// Reads and reports console lines until the machine ends, its power is cut or the run is over. Times are
+/// relative to `began`.
 pub(super) fn watch(
     mut machine: Child,
     began: Instant,
@@ -95,7 +94,7 @@ pub(super) fn watch(
                     break Some(Ended::InOrder);
                 }
             }
-            // QEMU has closed the console: it has ended, which it does at a reset only.
+            // QEMU closed the console by exiting, which it does only on a reset.
             Err(mpsc::RecvTimeoutError::Disconnected) => break Some(Ended::Reset),
             Err(mpsc::RecvTimeoutError::Timeout) if over.load(Ordering::Relaxed) => {
                 break Some(Ended::Running);
@@ -110,7 +109,7 @@ pub(super) fn watch(
     }
     let status = machine.wait().map_err(|error| error.to_string())?;
     let _a_thread_of_ours = reader.join();
-    // What it said before it was killed.
+    // Collect its output from before the kill.
     lines.extend(console_lines.try_iter());
     let Some(ended) = ended else {
         let seen = Seen { ended: Ended::InOrder, at, lines };
