@@ -213,7 +213,7 @@ async fn while_some_member_reads_less_all_is_as_before() {
     let folder = kiki.data.path().join("for-mei");
     let words = ["cluster", "certificate", "mei", "--role", "viewer", "--out", folder.to_str().unwrap()];
     let made = kiki.tasuki(&words).await;
-    assert!(made.status.success() && err(&made).contains("needs level 7"), "{}", err(&made));
+    assert!(made.status.success() && err(&made).contains("needs feature level 7"), "{}", err(&made));
     let revoke = kiki.tasuki(&["cluster", "certificate", "revoke", "mei", "--yes"]).await;
     assert!(err(&revoke).contains("TSK-1840"), "{}", err(&revoke));
     status(&kiki.person("mei").await).await.unwrap();

@@ -1,6 +1,6 @@
-//! How long an acknowledged append takes, beside a plain append + fdatasync in the same run.
+//! Measures the latency of an acknowledged append, against a plain append + fdatasync in the same run.
 //!
-//! `cargo run --release -p tasuki-storage --example append_latency [FOLDER]`
+//! `cargo run --release -p tasuki-storage --example append_latency [DIRECTORY]`
 #![allow(clippy::unwrap_used)]
 
 use std::{
@@ -30,7 +30,7 @@ async fn main() {
     let mut log = store.log.clone();
     let mut plain = File::create(dir.join("plain")).unwrap();
     let (mut in_store, mut in_file) = (Vec::new(), Vec::new());
-    // In turn, so that both meet the same moods of the disk.
+    // Interleaved, so that both see the same disk conditions.
     for index in 0..WRITES {
         let entry = entry(index);
         let json = serde_json::to_vec(&entry).unwrap();

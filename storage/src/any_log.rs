@@ -1,4 +1,4 @@
-//! One log type for Raft, whatever the log is kept in: the generic Raft is instantiated once.
+//! One log type over both backends, so that the generic Raft is instantiated only once.
 
 use std::{fmt::Debug, io, ops::RangeBounds, sync::Arc};
 
@@ -24,11 +24,11 @@ pub enum AnyLog {
     Memory(MemoryLog),
 }
 
-/// An open store as a node takes it.
+/// An open store with either backend.
 pub struct OpenStore {
     /// Log and vote.
     pub log: AnyLog,
-    /// What applies the log, and its snapshots.
+    /// The state machine and its snapshots.
     pub machine: StateMachine,
     /// The registry as this server has applied it.
     pub state: watch::Receiver<Arc<State>>,

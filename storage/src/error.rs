@@ -1,4 +1,4 @@
-//! What can be wrong with a store. Each has a code that operators can look up.
+//! Errors of the registry store, each with an error code.
 
 use std::{io, path::Path, path::PathBuf};
 
@@ -7,80 +7,62 @@ use crate::registry::Identity;
 /// Why a store cannot be opened or written.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
-    /// Another process, or an earlier opener in this one, still has it.
-    #[error("TSK-1201: the data folder {} is in use by another process", dir.display())]
-    InUse {
-        /// The folder.
-        dir: PathBuf,
-    },
+    /// Another process, or an earlier handle in this one, has it open.
+    #[error("TSK-1201: the data directory {} is in use by another process", dir.display())]
+    InUse { dir: PathBuf },
     /// A newer version of Tasuki wrote it.
     #[error(
-        "TSK-1202: the data folder {} has format {found}, this version of Tasuki knows formats up to {known}",
+        "TSK-1202: the data directory {} has format {found}, but this version of Tasuki supports formats \
+         up to {known}",
         dir.display()
     )]
     NewerFormat {
-        /// The folder.
         dir: PathBuf,
-        /// Its format.
         found: u32,
-        /// The newest format that this program knows.
+        /// The newest format that this version supports.
         known: u32,
     },
     /// It belongs to another server, another registry, or an earlier Raft id of this server.
-    #[error("TSK-1203: the data folder {} belongs to {found}, not to {expected}", dir.display())]
+    #[error("TSK-1203: the data directory {} belongs to {found}, not to {expected}", dir.display())]
     OtherServer {
-        /// The folder.
         dir: PathBuf,
-        /// Whom it belongs to.
+        /// The identity that is stored.
         found: Identity,
-        /// Who wanted to open it.
+        /// The identity of the caller.
         expected: String,
     },
     /// Something that was acknowledged is missing or unreadable: the store must not vote (R23).
-    #[error("TSK-1204: the data folder {} is damaged: {what}", dir.display())]
-    Damaged {
-        /// The folder.
-        dir: PathBuf,
-        /// What was found.
-        what: String,
-    },
+    #[error("TSK-1204: the data directory {} is damaged: {what}", dir.display())]
+    Damaged { dir: PathBuf, what: String },
     /// A newer version of Tasuki has used it since.
     #[error(
-        "TSK-1841: the data folder {} was used by a newer version of Tasuki: {what} cannot be read by this one",
+        "TSK-1841: the data directory {} was used by a newer version of Tasuki: {what} cannot be read by this one",
         dir.display()
     )]
     NewerEntries {
-        /// The folder.
         dir: PathBuf,
-        /// What is whole, and cannot be read.
+        /// The item that is intact, but cannot be decoded.
         what: String,
     },
-    /// The operating system refused.
     #[error("TSK-1205: cannot {what} {}: {source}", path.display())]
     Io {
-        /// What was tried.
+        /// The operation that failed.
         what: &'static str,
-        /// With which file.
         path: PathBuf,
-        /// Why not.
         source: io::Error,
     },
-    /// No space is left; nothing of what was acknowledged is lost.
-    #[error("TSK-1206: the disk of the data folder {} is full", dir.display())]
-    DiskFull {
-        /// The folder.
-        dir: PathBuf,
-    },
-    /// The folder should hold the votes of this server and holds nothing (R23).
+    /// No space is left; no acknowledged write is lost.
+    #[error("TSK-1206: the disk of the data directory {} is full", dir.display())]
+    DiskFull { dir: PathBuf },
+    /// The directory is empty, although this server has voted before (R23).
     #[error(
-        "TSK-1207: the data folder {} is empty, but {server} has voted before: mount the right disk, or let it join again under a new Raft id: \
-         `tasuki server replace NAME` on a member prints how",
+        "TSK-1207: the data directory {} is empty, but {server} has voted before: mount the right disk, or \
+         rejoin it under a new Raft id: `tasuki server replace NAME` on a member prints the steps",
         dir.display()
     )]
     Lost {
-        /// The folder.
         dir: PathBuf,
-        /// Whose it should be.
+        /// The server that it should belong to.
         server: String,
     },
 }
@@ -101,8 +83,8 @@ impl StoreError {
         }
     }
 
-    /// Wraps an error of the operating system; a full disk becomes [`StoreError::DiskFull`], and
-    /// what is one of ours already comes out as it was.
+    /// Wraps an OS error. A full disk becomes [`StoreError::DiskFull`], and a wrapped [`StoreError`] is
+    /// unwrapped.
     pub(crate) fn io(what: &'static str, path: &Path, source: io::Error) -> Self {
         let source = match source.downcast::<Self>() {
             Ok(ours) => return ours,
@@ -119,7 +101,7 @@ impl StoreError {
     }
 }
 
-/// Raft wants [`io::Error`]; the kind tells a full disk from the rest, the text keeps the code.
+/// Raft needs an [`io::Error`]: its kind identifies a full disk, and its text keeps the code.
 impl From<StoreError> for io::Error {
     fn from(error: StoreError) -> Self {
         let kind = match &error {
@@ -136,7 +118,7 @@ pub(crate) fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
-/// sled keeps the operating system's error inside; the kind must survive.
+/// Unwraps sled's inner OS error, so that its kind is kept.
 pub(crate) fn from_sled(error: sled::Error) -> io::Error {
     match error {
         sled::Error::Io(inner) => inner,
@@ -145,7 +127,7 @@ pub(crate) fn from_sled(error: sled::Error) -> io::Error {
     }
 }
 
-/// An error for several waiters: [`io::Error`] cannot be cloned.
+/// Copies an error for several waiters: [`io::Error`] is not `Clone`.
 pub(crate) fn copy_of(error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), error.to_string())
 }

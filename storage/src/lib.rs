@@ -1,19 +1,19 @@
-//! What survives a crash: the Raft log and the snapshots of the cluster registry, and the journal
-//! of decisions.
+//! Durable storage: the registry's Raft log and snapshots, the decision journal, voting files and volume
+//! metadata.
 //!
-//! | module | what it keeps |
+//! | module | contents |
 //! |---|---|
 //! | [`registry`] | the Raft log, the vote and the snapshots; opened with [`registry::open`] |
-//! | [`journal`] | the last decisions with their inputs, for `explain` and replay |
-//! | [`votes`] | voting files on shared storage: disk beats, and the tie-break record of two servers |
-//! | [`volume`] | what a server keeps of a mirrored volume: data area and management area |
-//! | [`memory`] | the twin of the log that lives in memory, for tests and simulations |
-//! | [`any_log`] | either of the two logs, as Raft takes it |
+//! | [`journal`] | the latest decisions with their inputs, for `explain` and replay |
+//! | [`votes`] | voting files on shared storage: disk heartbeats, and the two-node tie-break record |
+//! | [`volume`] | one replica of a mirrored volume: its data area and management area |
+//! | [`memory`] | an in-memory log, for tests and simulations |
+//! | [`any_log`] | one type over both logs, for Raft |
 //! | [`raft_types`] | the types that Raft is instantiated with |
-//! | [`error`] | what can be wrong with a store, each with a code for operators |
+//! | [`error`] | errors of the registry store |
 //!
-//! The rules this crate keeps: votes and entries are on the disk before they are acknowledged
-//! (R23), and a store that lost something says so when it is opened instead of going on with less.
+//! Votes and entries are durable before they are acknowledged (R23). A store that has lost data refuses to
+//! open.
 #![deny(unsafe_code)]
 
 pub mod any_log;

@@ -1,8 +1,8 @@
-//! The twin of the store that lives in memory, for tests and simulations.
+//! An in-memory registry store, for tests and simulations.
 //!
-//! A [`MemoryDisk`] outlives the node that uses it. What was written and not yet synced is seen by
-//! whoever opens it next, as the page cache is after a killed process, and is gone after
-//! [`MemoryDisk::lose_power`]. How long a sync takes, and whether there is space, a [`Pace`] says.
+//! A [`MemoryDisk`] outlives the node that uses it. Unsynced writes are visible to the next opener, like the
+//! page cache after a killed process, and are lost on [`MemoryDisk::lose_power`]. A [`Pace`] models sync
+//! latency and free space.
 
 use std::{
     collections::BTreeMap,
@@ -29,23 +29,23 @@ use crate::{
     registry::{Flush, Shelf, StateMachine, indexes},
 };
 
-/// How a disk in memory behaves.
+/// The behaviour of a simulated disk.
 pub trait Pace: Send + Sync + 'static {
-    /// How long the sync that begins now takes.
+    /// The duration of a sync that starts now.
     fn sync(&self) -> Duration {
         Duration::ZERO
     }
 
-    /// Whether anything can be written now.
+    /// Checks for free space.
     ///
     /// # Errors
-    /// Why not.
+    /// The simulated write error.
     fn space(&self) -> io::Result<()> {
         Ok(())
     }
 
-    /// Votes and entries are acknowledged before they are synced: what R23 forbids, for simulations
-    /// that must notice it.
+    /// Whether votes and entries are acknowledged before they are synced. This violates R23, to check that
+    /// simulations notice.
     fn lies(&self) -> bool {
         false
     }
@@ -56,7 +56,7 @@ struct Ideal;
 
 impl Pace for Ideal {}
 
-/// What a simulated server keeps over a restart. Cheap to clone.
+/// A simulated server's disk, which survives restarts. Cheap to clone.
 #[derive(Clone)]
 pub struct MemoryDisk {
     log: MemoryLog,
@@ -76,7 +76,7 @@ impl Debug for MemoryDisk {
 }
 
 impl MemoryDisk {
-    /// An empty disk that behaves like this.
+    /// An empty disk with this behaviour.
     #[must_use]
     pub fn paced(pace: Arc<dyn Pace>) -> Self {
         let log = MemoryLog {
@@ -89,24 +89,24 @@ impl MemoryDisk {
         Self { log, shelf: Shelf::in_memory() }
     }
 
-    /// Log and state machine for one run of a node. What an earlier opener still has under way has
-    /// no effect any more.
+    /// Opens the log and state machine for one run of a node. An earlier opener's pending writes have no
+    /// effect any more.
     ///
     /// # Errors
-    /// When the kept snapshot cannot be read.
+    /// When the snapshot cannot be read.
     pub fn open(&self) -> Result<(MemoryLog, StateMachine), StoreError> {
         let snapshot = self.shelf.newest()?;
         let machine = StateMachine::new(self.shelf.clone(), snapshot, None, Flush::Inline)?;
         let opener = self.log.openers.fetch_add(1, Ordering::Relaxed) + 1;
-        // What is there was written by a process that has ended: the opener syncs it first.
+        // Like the real store, sync what the previous process wrote.
         self.log.kept().unsynced.clear();
         Ok((MemoryLog { opener, ..self.log.clone() }, machine))
     }
 
-    /// As [`MemoryDisk::open`], as a node takes it.
+    /// Like [`MemoryDisk::open`], but returns an [`OpenStore`].
     ///
     /// # Errors
-    /// When there should be something and nothing is there (R23), or the snapshot cannot be read.
+    /// When `must_exist` is set and the disk is empty (R23), or the snapshot cannot be read.
     pub fn open_store(&self, must_exist: bool) -> Result<OpenStore, StoreError> {
         if must_exist && self.log.kept().vote.is_none() && self.shelf.newest()?.is_none() {
             return Err(StoreError::Lost { dir: "memory".into(), server: "this server".into() });
@@ -120,8 +120,7 @@ impl MemoryDisk {
         })
     }
 
-    /// The machine loses its power: what was not synced is gone, except for the first `survive`
-    /// writes, which the disk had got to by itself.
+    /// Simulates a power loss: unsynced writes are lost, except the first `survive`.
     pub fn lose_power(&self, survive: usize) {
         let mut kept = self.log.kept();
         while kept.unsynced.len() > survive {
@@ -132,8 +131,8 @@ impl MemoryDisk {
         kept.unsynced.clear();
     }
 
-    /// What a snapshot of the whole machine would keep of it: synced or not, it is on the copy. Who starts
-    /// from the copy has a store that went back (R23).
+    /// Simulates a VM snapshot, which includes unsynced writes. A server that starts from it has a
+    /// rolled-back store (R23).
     #[must_use]
     pub fn copied(&self) -> Self {
         let kept = self.log.kept();
@@ -174,7 +173,7 @@ impl MemoryDisk {
 #[derive(Clone)]
 pub struct MemoryLog {
     kept: Arc<Mutex<Kept>>,
-    /// Which opening of the disk this is: an older one writes nothing more.
+    /// This handle's generation: an older handle can no longer write.
     opener: u64,
     openers: Arc<AtomicU64>,
     /// One sync at a time.
@@ -190,7 +189,7 @@ struct Kept {
     purged: Option<LogId>,
     /// Counts the writes.
     writes: u64,
-    /// What takes the writes back that are not synced, oldest first.
+    /// Undo records of the unsynced writes, oldest first.
     unsynced: Vec<(u64, Undo)>,
 }
 
@@ -231,12 +230,12 @@ impl MemoryLog {
         self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The same, for a write: not for who opened the disk before somebody else did.
+    /// Locks the state for a write; fails if the disk has been reopened since.
     fn mine(&self) -> io::Result<MutexGuard<'_, Kept>> {
         if self.openers.load(Ordering::Relaxed) == self.opener || self.opener == 0 {
             return Ok(self.kept());
         }
-        Err(io::Error::other("the store was opened anew by somebody else"))
+        Err(io::Error::other("the store has been reopened since"))
     }
 
     /// Returns once this write, and all before it, are synced.
@@ -253,7 +252,7 @@ impl MemoryLog {
         let upto = {
             let kept = self.kept();
             if kept.unsynced.first().is_none_or(|(first, _)| *first > write) {
-                return Ok(()); // the sync before took it with it
+                return Ok(()); // the previous sync covered it
             }
             kept.writes
         };
@@ -292,7 +291,7 @@ impl RaftLogStorage<Registry> for MemoryLog {
         self.clone()
     }
 
-    // R23: synced before it is told to anybody.
+    // R23: synced before the vote is sent.
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
         let write = {
             let mut kept = self.mine()?;
@@ -308,7 +307,7 @@ impl RaftLogStorage<Registry> for MemoryLog {
     }
 
     async fn read_committed(&mut self) -> Result<Option<LogId>, io::Error> {
-        // What is committed is known again from the leader; a power loss may have taken the entry.
+        // A power loss may have removed the committed entry; the leader resends the commit index.
         let kept = self.kept();
         let last = kept.entries.keys().next_back().copied().max(kept.purged.map(|purged| purged.index));
         Ok(kept.committed.filter(|committed| last.is_some_and(|last| committed.index <= last)))
@@ -334,7 +333,7 @@ impl RaftLogStorage<Registry> for MemoryLog {
             let synced = log.sync(write).await;
             flushed.io_completed(synced);
         };
-        // In a runtime it is done beside what follows, as by the real store's flusher.
+        // In a runtime the sync is asynchronous, as with the real store's flusher.
         match tokio::runtime::Handle::try_current() {
             Ok(runtime) => drop(runtime.spawn(sync)),
             Err(_) => sync.await,

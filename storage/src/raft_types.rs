@@ -1,7 +1,7 @@
-//! The types that Raft is instantiated with, and short names for what follows from them.
+//! The types that Raft is instantiated with, and aliases for the derived types.
 //!
-//! The generic Raft is expensive to compile: only one crate should make a [`Raft`], behind a
-//! handle that is not generic.
+//! The generic Raft is expensive to compile: only one crate should construct a [`Raft`], behind a non-generic
+//! handle.
 
 use std::{fmt, net::IpAddr};
 
@@ -17,18 +17,17 @@ use crate::registry::StateMachine;
 /// A voter or learner, as the membership entries of the log carry it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
-    /// Which server.
     pub server: ServerName,
-    /// Where it is reached, in order of heartbeat priority.
+    /// In order of heartbeat priority.
     pub addresses: Vec<IpAddr>,
     /// The port of its peer service.
     pub port: u16,
-    /// The generation of the membership this stands in; a newer one replaces the addresses.
+    /// The generation of this membership; a newer one replaces the addresses.
     pub generation: u64,
 }
 
 impl Default for Member {
-    /// Nobody; Raft needs one where it knows an id only.
+    /// A placeholder, for when Raft knows only an id.
     fn default() -> Self {
         Self { server: ServerName::new(""), addresses: Vec::new(), port: 0, generation: 0 }
     }
@@ -46,7 +45,8 @@ impl fmt::Display for Member {
 }
 
 openraft::declare_raft_types!(
-    /// The registry's Raft. One leader a term, so that the term can serve as a fencing token.
+    /// The registry's Raft configuration. At most one leader per term, so that the term can serve as a
+    /// fencing token.
     pub Registry:
         D = Proposal,
         R = Reply,
@@ -63,7 +63,7 @@ pub type Entry = alias::EntryOf<Registry>;
 pub type LogId = alias::LogIdOf<Registry>;
 /// A vote, or a leader's claim.
 pub type Vote = alias::VoteOf<Registry>;
-/// The voters and learners, with the entry that made them so.
+/// The voters and learners, with the id of their membership entry.
 pub type StoredMembership = alias::StoredMembershipOf<Registry>;
 /// What a snapshot covers.
 pub type SnapshotMeta = alias::SnapshotMetaOf<Registry>;

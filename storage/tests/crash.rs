@@ -1,4 +1,4 @@
-//! What was acknowledged is found again: after kill -9, and after the power went.
+//! Acknowledged writes survive `kill -9` and power loss.
 
 use std::{fs, path::Path, time::Instant};
 

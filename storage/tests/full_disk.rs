@@ -1,5 +1,5 @@
-//! A full disk: a clear error, nothing acknowledged is lost, and it goes on once there is space.
-//! Going on means opening the store again: Raft is `Fatal` after its first storage error.
+//! A full disk gives a clear error and loses no acknowledged write. Once there is space, the store works
+//! again after reopening: Raft is `Fatal` after its first storage error.
 
 use std::{fs, path::Path};
 

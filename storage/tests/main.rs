@@ -1,4 +1,4 @@
-//! What survives: one program, one file a subject.
+//! The storage tests: one binary, with one file per subject.
 
 #![allow(clippy::unwrap_used)]
 

@@ -1,5 +1,5 @@
-//! What openraft does when the disk is full, and that the way on works: `Fatal`, shut down, drop,
-//! open again. One server, so that nobody else can help.
+//! Tests openraft on a full disk, and the recovery: `Fatal`, shut down, drop, reopen. There is one server, so
+//! no peer can help.
 
 use std::{collections::BTreeMap, fs, path::Path, sync::Arc, time::Duration};
 

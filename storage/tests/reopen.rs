@@ -1,5 +1,5 @@
-//! What a store says when it is opened again: by another process, by another server, in another
-//! format, with something missing.
+//! Tests of reopening a store: from another process, as another server, in another format, or with data
+//! missing.
 
 use std::{fs, path::Path};
 
@@ -141,7 +141,10 @@ fn a_newer_format_is_refused() {
     db.flush().unwrap();
     drop(db);
     let why = refusal(dir.path(), &OpenOptions::default());
-    assert!(why.to_string().contains("has format 2, this version of Tasuki knows formats up to 1"), "{why}");
+    assert!(
+        why.to_string().contains("has format 2, but this version of Tasuki supports formats up to 1"),
+        "{why}"
+    );
 }
 
 /// sled itself would call the store corrupt from then on.
@@ -216,7 +219,7 @@ async fn a_snapshot_of_a_higher_level_is_refused() {
     machine.install_snapshot(&meta, serde_json::to_vec(&state).unwrap()).await.unwrap();
     state["level"] = serde_json::json!({ "value": 1000, "created": 1, "modified": 1, "at": 0 });
     let refused = machine.install_snapshot(&meta, serde_json::to_vec(&state).unwrap()).await.unwrap_err();
-    assert!(refused.to_string().contains("it is at level 1000, and this program reads"), "{refused}");
+    assert!(refused.to_string().contains("it is at level 1000, and this version supports"), "{refused}");
 }
 
 #[tokio::test]

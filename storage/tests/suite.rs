@@ -1,4 +1,4 @@
-//! openraft's own storage suite, over the store on disk and over its twin in memory.
+//! Runs openraft's storage test suite against the on-disk and the in-memory store.
 
 use openraft::{
     StorageError,

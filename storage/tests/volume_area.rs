@@ -1,4 +1,4 @@
-//! Files and block devices as areas: made, had by one program only, refused, trimmed, full.
+//! Tests of areas on files and block devices: creation, exclusive use, refusals, trimming and a full disk.
 
 use std::{
     fs,

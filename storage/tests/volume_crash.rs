@@ -1,4 +1,4 @@
-//! A program that keeps a management area is killed at any moment; what it said was durable is there.
+//! Kills a writer of a management area at any moment, and checks that every acknowledged write survives.
 
 use std::{
     io::{BufRead as _, BufReader, Write as _},

@@ -1,4 +1,4 @@
-//! A management area in memory: what is found in it again, and what is refused.
+//! Tests of a management area in memory: what is read back, and what is refused.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -126,7 +126,7 @@ fn r24_areas_of_another_lineage_volume_or_server_are_refused() {
     for other in others {
         let refused = Management::open(Arc::new(area.clone()), &other).unwrap_err();
         assert_eq!(refused.code(), "TSK-1822");
-        assert!(refused.to_string().contains("belongs to volume data on kiki (lineage one)"), "{refused}");
+        assert!(refused.to_string().contains("belongs to volume data on kiki (cluster ID one)"), "{refused}");
     }
 }
 

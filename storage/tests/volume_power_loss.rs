@@ -1,5 +1,5 @@
-//! The power goes at any moment of anything that a management area does; of what was not durable any
-//! sectors survive, in any order. It always opens, and has what was acknowledged.
+//! Cuts the power at every step of a management area's operations, with any subset of the unsynced sectors
+//! surviving. The area always opens, and has every acknowledged write.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -93,7 +93,7 @@ fn voting_files_of_a_running_cluster() {
     fs::write(&c, vec![b'x'; 2 << 20]).unwrap();
     fs::write(&d, b"small").unwrap();
     refused(&say(kiki, &["vote", "replace", &ta, &tb]), &["TSK-1744", "theirs"]);
-    refused(&say(kiki, &["vote", "replace", &ta, &tc]), &["TSK-1744", "no voting file"]);
+    refused(&say(kiki, &["vote", "replace", &ta, &tc]), &["TSK-1744", "not a voting file"]);
     refused(&say(kiki, &["vote", "replace", &ta, &td]), &["TSK-1744", "5 bytes"]);
     refused(&say(kiki, &["vote", "replace", &ta, "/no/such/folder/vote"]), &["TSK-1744", "/no/such/folder"]);
     refused(&say(kiki, &["vote", "replace", &ta, "/dev/null"]), &["TSK-1744", "/dev/null"]);

@@ -1,12 +1,11 @@
-//! The last decisions of this server, with their inputs: a ring over two files.
+//! The decision journal: this server's latest decisions with their inputs, in two rotating files.
 //!
-//! One line a record: CRC-32 of the JSON in hexadecimal, a space, the JSON. Records go to
-//! `decisions.log`; when that holds as many as should be kept, or is as large as allowed, it becomes
-//! `decisions.old`, in place of the one before. So between one and two times as many are kept, in at
-//! most twice the bytes. A record that is too large by itself is kept without its input.
+//! Each record is one line: the CRC-32 of the JSON in hexadecimal, a space, and the JSON. Records are
+//! appended to `decisions.log`. When it reaches the record or size limit, it replaces `decisions.old`, so up
+//! to twice the limit is kept. A record that alone exceeds the size limit is stored without its input.
 //!
-//! Nothing is synced, on purpose: these are explanations, the truth is in the registry, and a
-//! decision must not wait for a disk. A line torn by a crash is left out when read.
+//! Nothing is synced, deliberately: the journal is diagnostic, the registry is authoritative, and a decision
+//! must not wait for the disk. Readers skip a line that a crash has torn.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -26,44 +25,38 @@ use crate::StoreError;
 const CURRENT: &str = "decisions.log";
 const BEFORE: &str = "decisions.old";
 
-/// One decision.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Decision {
-    /// Grows by one with each record of this server; set by [`Decisions::append`].
+    /// This server's sequence number; set by [`Decisions::append`].
     pub id: u64,
-    /// When, by this server's clock.
+    /// By this server's clock.
     pub at: WallTime,
-    /// Which decision: `placement`, `membership`, `recovery`, …
+    /// The kind of decision: `placement`, `membership`, `recovery`, …
     pub kind: String,
-    /// What it was about, as `group/web` or `server/kiki`.
+    /// Its subject, such as `group/web` or `server/kiki`.
     pub about: String,
-    /// What it was computed from, enough to compute it again; null when that was not kept.
+    /// Its input, sufficient for a replay; null if it was not kept.
     pub input: serde_json::Value,
-    /// What came out, with its reasons.
+    /// The result, with its reasons.
     pub outcome: serde_json::Value,
 }
 
-/// One decision without its input: what a list needs.
+/// A decision without its input, for listings.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Summary {
-    /// Its number.
     pub id: u64,
-    /// When.
     pub at: WallTime,
-    /// Which decision.
     pub kind: String,
-    /// What it was about.
     pub about: String,
-    /// What came out.
     pub outcome: serde_json::Value,
-    /// Its input was kept: it can be computed again.
+    /// Its input was kept, so it can be replayed.
     pub has_input: bool,
 }
 
-/// As in the file; the input is passed over.
+/// A stored record, with the input skipped.
 #[derive(Deserialize)]
 struct Short {
-    /// What a newer program has written in another way is left out.
+    /// Records in a newer format fail to parse, and are skipped.
     #[serde(default, rename = "format")]
     _format: Format,
     id: u64,
@@ -79,7 +72,7 @@ struct Id {
     id: u64,
 }
 
-/// The journal of one server; one opener at a time, any number of readers beside it.
+/// The journal of one server: one writer at a time, and any number of readers.
 pub struct Decisions {
     dir: PathBuf,
     keep: usize,
@@ -96,7 +89,7 @@ impl Decisions {
     /// # Errors
     /// [`StoreError::Io`] or [`StoreError::DiskFull`].
     pub fn open(dir: &Path, keep: usize) -> Result<Self, StoreError> {
-        fs::create_dir_all(dir).map_err(|e| StoreError::io("make", dir, e))?;
+        fs::create_dir_all(dir).map_err(|e| StoreError::io("create", dir, e))?;
         let path = dir.join(CURRENT);
         let (records, lines) = read::<Id>(&path)?;
         let last = match records.last() {
@@ -120,7 +113,7 @@ impl Decisions {
         })
     }
 
-    /// Lets neither file become larger than this, even if fewer records are kept then.
+    /// Limits the size of each file, even if fewer records are then kept.
     #[must_use]
     pub fn at_most(self, bytes: u64) -> Self {
         Self { bytes, ..self }
@@ -171,13 +164,13 @@ impl Decisions {
     }
 }
 
-/// The last `limit` records of the journal in `dir` without their inputs, oldest first. Changes
-/// nothing, and needs nobody's leave: a record that is being written is left out.
+/// The last `limit` records of the journal in `dir`, without their inputs, oldest first. Read-only and
+/// lock-free: a record that is being written is skipped.
 ///
 /// # Errors
 /// When the files cannot be read.
 pub fn summaries(dir: &Path, limit: usize) -> Result<Vec<Summary>, StoreError> {
-    // The newer file first: what is renamed in between is then seen twice, rather than not at all.
+    // The newer file first: a rotation in between then duplicates records instead of losing them.
     let newer = read::<Short>(&dir.join(CURRENT))?.0;
     let older = read::<Short>(&dir.join(BEFORE))?.0;
     let mut all: BTreeMap<u64, Short> = older.into_iter().map(|short| (short.id, short)).collect();
@@ -202,7 +195,7 @@ pub fn summaries(dir: &Path, limit: usize) -> Result<Vec<Summary>, StoreError> {
 /// When the files cannot be read.
 pub fn find(dir: &Path, id: u64) -> Result<Option<Decision>, StoreError> {
     for name in [CURRENT, BEFORE] {
-        // Two steps: inputs are large, and only one of them is asked for.
+        // Parse the ids first: inputs are large, and only one is needed.
         let path = dir.join(name);
         for line in lines(&contents(&path)?) {
             if record::<Id>(line).is_some_and(|short| short.id == id) {
@@ -215,7 +208,7 @@ pub fn find(dir: &Path, id: u64) -> Result<Option<Decision>, StoreError> {
 
 fn line_of(decision: &Decision) -> io::Result<String> {
     let json = serde_json::to_string(&Marked::new(decision))?;
-    // Begins with a line end, so that a record never joins one that was written in part.
+    // Starts with a newline, so that a record is never appended to a torn one.
     Ok(format!("\n{:08x} {json}\n", crc32fast::hash(json.as_bytes())))
 }
 
@@ -227,7 +220,7 @@ fn open_for_append(path: &Path) -> Result<File, StoreError> {
     File::options().create(true).append(true).open(path).map_err(|e| StoreError::io("open", path, e))
 }
 
-/// The whole records of a file, and how many lines it has that are not empty.
+/// The intact records of a file, and its number of non-empty lines.
 fn read<T: DeserializeOwned>(path: &Path) -> Result<(Vec<T>, usize), StoreError> {
     let bytes = contents(path)?;
     Ok((lines(&bytes).filter_map(record).collect(), lines(&bytes).count()))

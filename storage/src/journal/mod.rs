@@ -1,4 +1,5 @@
-//! What was decided, and on what: for `explain`, replay and bug reports; and what waits to be told.
+//! The decision journal (for `explain`, replay and bug reports), and the queue of alerts that are not yet in
+//! the registry.
 
 mod decisions;
 mod waiting;

@@ -1,4 +1,4 @@
-//! What waits to be told to the others: a small file that is written whole.
+//! Persists the alerts that are not yet in the registry, in one small file that is replaced atomically.
 
 use std::{fs, io, path::Path};
 
@@ -8,10 +8,10 @@ use crate::StoreError;
 
 const FILE: &str = "alerts.waiting";
 
-/// Keeps this in place of what was kept before.
+/// Replaces the stored queue.
 ///
 /// # Errors
-/// [`StoreError::Io`] or [`StoreError::DiskFull`]; what was kept before is there still.
+/// [`StoreError::Io`] or [`StoreError::DiskFull`]; the previous queue is then intact.
 pub fn keep_waiting<T: Serialize>(dir: &Path, waiting: &[T]) -> Result<(), StoreError> {
     let (path, new) = (dir.join(FILE), dir.join("alerts.new"));
     let write = || -> io::Result<()> {
@@ -22,7 +22,7 @@ pub fn keep_waiting<T: Serialize>(dir: &Path, waiting: &[T]) -> Result<(), Store
     write().map_err(|error| StoreError::io("write", &path, error))
 }
 
-/// What was kept last; nothing where that cannot be read.
+/// The stored queue; empty if it cannot be read.
 #[must_use]
 pub fn waiting<T: DeserializeOwned>(dir: &Path) -> Vec<T> {
     fs::read(dir.join(FILE)).ok().and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default()

@@ -1,5 +1,5 @@
-//! A forced recovery, as the store sees it: what one server has left of a registry, and a store that begins with
-//! what was made of it.
+//! The storage side of a forced recovery: reads the survivor's registry, and creates a new store from the
+//! recovered state.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -23,7 +23,7 @@ use crate::{
     raft_types::{Entry, LogId, Member, SnapshotMeta, StoredMembership, Vote},
 };
 
-/// What a store has of its registry.
+/// The registry as one store has it.
 #[derive(Clone, Debug, Default)]
 pub struct LeftOver {
     /// The registry at the end of the log.
@@ -32,8 +32,8 @@ pub struct LeftOver {
     pub last: WallTime,
 }
 
-/// Reads a registry to the end of this server's log. Whether the last entries were committed nobody can say any
-/// more; a leader with this log would commit them, and so they count.
+/// Applies this server's whole log. It is unknown whether the last entries were committed, but a leader with
+/// this log would commit them, so they count.
 ///
 /// # Errors
 /// When a node has the store open, or it is damaged.
@@ -62,8 +62,8 @@ pub fn left_over(dir: &Path, options: &OpenOptions) -> Result<LeftOver, StoreErr
     Ok(found)
 }
 
-/// Makes a store whose registry begins with `state` and has one member. That stands in a snapshot, behind which the
-/// log begins: whoever joins is given it first.
+/// Creates a store with `state` and a single member. The state is written as a snapshot that precedes the
+/// log, so a joining server receives it first.
 ///
 /// # Errors
 /// When it cannot be written.

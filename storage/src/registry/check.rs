@@ -1,8 +1,7 @@
-//! Is everything there? Asked once, when the store is opened.
+//! The integrity check that runs when the store is opened.
 //!
-//! Raft examines only the last entry of a log. A hole further up would become a hole in the
-//! registry, silently; so every entry is looked at here, and a store that lost something is
-//! refused (R23).
+//! Raft examines only the last log entry, so an earlier gap would silently corrupt the registry. This checks
+//! every entry, and refuses a store that has lost data (R23).
 
 use super::{
     engine::Engine,
@@ -15,8 +14,7 @@ use crate::{
     raft_types::{Entry, LogId},
 };
 
-/// Checks the log, and that the snapshot reaches as far as the log was purged. Returns what is
-/// purged.
+/// Checks the log, and that the snapshot covers everything that was purged. Returns the last purged id.
 pub(crate) fn log(engine: &Engine, snapshot: Option<&StoredSnapshot>) -> Result<Option<LogId>, StoreError> {
     let damaged = |what: String| StoreError::damaged(engine.dir(), what);
     let purged = engine.read::<Option<LogId>>(keys::PURGED_KEY);
@@ -37,7 +35,7 @@ pub(crate) fn log(engine: &Engine, snapshot: Option<&StoredSnapshot>) -> Result<
                 "the log has a hole: entry {next} is missing, entry {index} is there"
             )));
         }
-        // Its checksum is right: who wrote it knew more words.
+        // The checksum is valid, so a newer version wrote it.
         if let Err(error) = serde_json::from_slice::<Entry>(&json) {
             let what = format!("entry {index} of the log ({error})");
             return Err(StoreError::NewerEntries { dir: engine.dir().to_owned(), what });
@@ -46,8 +44,8 @@ pub(crate) fn log(engine: &Engine, snapshot: Option<&StoredSnapshot>) -> Result<
     Ok(base)
 }
 
-/// The newest snapshot could not be read and an older one serves. That is sound only when every
-/// entry from there to what was purged is still in the log (see `LogStore::purge`).
+/// The newest snapshot is unreadable, and an older one is used. That is sound only if the log still has every
+/// entry from there to the purge point (see `LogStore::purge`).
 fn fall_back(engine: &Engine, purged: LogId, covered: Option<LogId>) -> Result<Option<LogId>, StoreError> {
     let lost = |what: String| StoreError::damaged(engine.dir(), what);
     let from = covered.map_or(0, |covered| covered.index + 1);
@@ -61,12 +59,12 @@ fn fall_back(engine: &Engine, purged: LogId, covered: Option<LogId>) -> Result<O
     }
     if last != Some(purged) {
         return Err(lost(format!(
-            "no readable snapshot reaches entry {}, up to which the log was shortened",
+            "no readable snapshot reaches entry {}, up to which the log was purged",
             purged.index
         )));
     }
     engine.write(keys::PURGED_KEY, &covered).map_err(|e| StoreError::io("write", engine.dir(), e))?;
     engine.sync()?;
-    tracing::warn!(from, to = purged.index, "an older snapshot serves; the log since then is applied again");
+    tracing::warn!(from, to = purged.index, "using an older snapshot, and replaying the log from there");
     Ok(covered)
 }

@@ -1,8 +1,8 @@
-//! sled, opened with its guards, and held by one process.
+//! Opens sled with an exclusive lock, a space reserve and durable syncs.
 //!
-//! On Linux sled's own flush ends in `sync_file_range`, which does not reach the disk. So nothing
-//! is flushed behind our back (`flush_every_ms(None)`), and each flush of ours is followed by
-//! `sync_data` on a descriptor of our own for sled's file.
+//! On Linux sled's flush ends in `sync_file_range`, which is not durable. Background flushes are therefore
+//! disabled (`flush_every_ms(None)`), and each explicit flush is followed by `sync_data` on our own
+//! descriptor for sled's file.
 
 use std::{
     fs::{self, File},
@@ -21,10 +21,10 @@ use crate::{
     error::{from_sled, is_full},
 };
 
-/// Between two looks at a lock that another opener holds.
+/// The polling interval for a lock that another opener holds.
 const LOCK_PAUSE: Duration = Duration::from_millis(5);
 
-// The order of the fields is the order of closing: sled, then our lock, then who waits for it.
+// Fields are dropped in this order: sled, then our lock, then the channel that signals closing.
 pub(crate) struct Engine {
     pub(crate) log: sled::Tree,
     pub(crate) meta: sled::Tree,
@@ -38,7 +38,7 @@ pub(crate) struct Engine {
 
 impl Engine {
     pub(crate) fn open(dir: &Path, options: &OpenOptions) -> Result<Self, StoreError> {
-        fs::create_dir_all(dir).map_err(|e| StoreError::io("make", dir, e))?;
+        fs::create_dir_all(dir).map_err(|e| StoreError::io("create", dir, e))?;
         let until = Instant::now() + options.patience;
         let lock = lock(dir, until)?;
         let folder = dir.join("registry.sled");
@@ -53,8 +53,8 @@ impl Engine {
             .write(true)
             .open(&data)
             .map_err(|e| StoreError::io("open", &data, e))?;
-        // sled syncs neither what it makes once nor the names of its files. Its own start-up
-        // snapshot is a new name at every opening.
+        // sled syncs neither the files that it creates once nor its directory entries, and its start-up
+        // snapshot has a new name at every opening.
         for path in [&folder.join("conf"), &folder.join("blobs"), &folder, dir, parent(dir)] {
             sync_path(path).map_err(|e| StoreError::io("sync", path, e))?;
         }
@@ -62,12 +62,11 @@ impl Engine {
         Ok(Self { log, meta, db, file, dir: dir.to_owned(), reserve: options.reserve, _lock: lock, held })
     }
 
-    /// The data folder.
     pub(crate) fn dir(&self) -> &Path {
         &self.dir
     }
 
-    /// Closes (its sender goes) when the engine is gone.
+    /// A channel that closes when the engine is dropped.
     pub(crate) fn held(&self) -> watch::Receiver<()> {
         self.held.subscribe()
     }
@@ -78,13 +77,13 @@ impl Engine {
         synced.map_err(|e| StoreError::io("sync", &self.dir, e))
     }
 
-    /// What sled could not do, with the folder and a code.
+    /// Wraps a sled error with the directory and an error code.
     pub(crate) fn failed(&self, what: &'static str, error: sled::Error) -> StoreError {
         StoreError::io(what, &self.dir, from_sled(error))
     }
 
-    /// Refuses while the reserve is touched: sled must never meet a full disk in the middle of a
-    /// write, and half of the reserve is for opening it again.
+    /// Fails while free space is below the reserve: sled must never hit a full disk in mid-write, and half of
+    /// the reserve is for reopening.
     pub(crate) fn check_space(&self) -> io::Result<()> {
         check_space(&self.dir, self.reserve)
     }
@@ -101,8 +100,8 @@ impl Engine {
     }
 }
 
-/// Waits a moment for an opener that is just closing: its flusher and sled's background tasks end
-/// shortly after its last user.
+/// Waits briefly for an opener that is closing: its flusher and sled's background tasks end shortly after its
+/// last user.
 fn lock(dir: &Path, until: Instant) -> Result<File, StoreError> {
     let path = dir.join("lock");
     let file = File::options()
@@ -129,9 +128,9 @@ fn check_space(dir: &Path, reserve: u64) -> io::Result<()> {
     Ok(())
 }
 
-/// sled writes a start-up snapshot when it is opened. One that a kill, a power loss or a full disk
-/// left half-written it would take for the newest, and call the whole store corrupt for ever. It
-/// is only a shortcut to what sled's log has.
+/// sled writes a start-up snapshot when it is opened. If a kill, a power loss or a full disk leaves that
+/// half-written, sled takes it for the newest and reports the store as permanently corrupt. It is only a
+/// cache of sled's log, so it can be removed.
 fn remove_unfinished(folder: &Path) -> io::Result<()> {
     if !folder.exists() {
         return Ok(());
@@ -178,7 +177,7 @@ fn parent(dir: &Path) -> &Path {
     }
 }
 
-/// Syncs a file or the names in a folder.
+/// Syncs a file or a directory.
 pub(crate) fn sync_path(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }

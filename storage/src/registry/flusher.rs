@@ -1,8 +1,8 @@
-//! Group commit: one thread syncs for everybody who waits.
+//! Group commit: one thread syncs for all waiting writers.
 //!
-//! Whoever has written hands its completion over. The thread takes all that wait, flushes once,
-//! syncs once, completes them all; what comes meanwhile is the next group. Votes and truncations
-//! go the same way, so completions keep the order of the writes.
+//! A writer queues its completion. The thread takes all queued completions, flushes and syncs once, and
+//! completes them; later arrivals form the next group. Votes and truncations use the same queue, so
+//! completions keep the order of the writes.
 
 use std::{
     io,
@@ -16,10 +16,10 @@ use tokio::sync::oneshot;
 use super::{Flush, engine::Engine};
 use crate::{StoreError, error::copy_of, raft_types::Registry};
 
-/// The flusher's nice value: no entry is acknowledged, and no vote given, before it has been scheduled.
+/// The flusher's nice value: every acknowledgement and vote waits for this thread.
 const NICE: i32 = -15;
 
-/// Somebody whose writes wait for the disk.
+/// A completion that waits for the next sync.
 pub(crate) enum Waiter {
     Append(IOFlushed<Registry>),
     Barrier(oneshot::Sender<io::Result<()>>),
@@ -29,13 +29,13 @@ impl Waiter {
     fn complete(self, result: io::Result<()>) {
         match self {
             Self::Append(flushed) => flushed.io_completed(result),
-            // Whoever dropped the receiver no longer wants to know.
+            // The receiver may have been dropped.
             Self::Barrier(done) => drop(done.send(result)),
         }
     }
 }
 
-/// The way to the disk. Cheap to clone; the thread ends with the last clone.
+/// A handle to the flusher. Cheap to clone; the thread ends with the last clone.
 #[derive(Clone)]
 pub(crate) enum Flusher {
     Grouped(mpsc::Sender<Waiter>),
@@ -52,7 +52,7 @@ impl Flusher {
         thread::Builder::new()
             .name("registry-flush".to_owned())
             .spawn(move || {
-                // As the threads that wait for it.
+                // The same priority as the threads that wait for it.
                 let _may_be_forbidden = rustix::process::setpriority_process(None, NICE);
                 flush_groups(&syncing, &waiting);
             })
@@ -88,15 +88,15 @@ fn gone() -> io::Error {
 }
 
 fn flush_groups(engine: &Engine, waiting: &mpsc::Receiver<Waiter>) {
-    // After a failed sync the kernel may call the same pages clean: a later success would prove
-    // nothing. So the first failure is the answer to all that follow, until the store is reopened.
+    // After a failed sync the kernel may mark the pages clean, so a later success would prove nothing. The
+    // first failure is returned for all later syncs, until the store is reopened.
     let mut failed: Option<io::Error> = None;
     while let Ok(first) = waiting.recv() {
         let group: Vec<Waiter> = std::iter::once(first).chain(waiting.try_iter()).collect();
         if failed.is_none()
             && let Err(error) = engine.sync()
         {
-            tracing::error!(%error, "the registry acknowledges nothing more until it is opened again");
+            tracing::error!(%error, "sync failed: the registry accepts no writes until it is reopened");
             failed = Some(error.into());
         }
         for waiter in group {

@@ -1,5 +1,5 @@
-//! Whose store it is: a data folder must not be used by another server, for another registry, or
-//! under another Raft id (R23, R24).
+//! The identity that a store is bound to. A data directory must not be used by another server, for another
+//! cluster ID, or under another Raft id (R23, R24).
 
 use std::fmt;
 
@@ -9,12 +9,11 @@ use tasuki_core::ids::{Lineage, RaftId, ServerName};
 use super::{OpenOptions, engine::Engine, keys};
 use crate::StoreError;
 
-/// Whose store it is.
+/// The server that a store belongs to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Identity {
-    /// Which server.
     pub server: ServerName,
-    /// Of which registry.
+    /// The cluster ID.
     pub lineage: Lineage,
     /// Under which Raft id its votes count.
     pub raft_id: RaftId,
@@ -22,18 +21,17 @@ pub struct Identity {
 
 impl fmt::Display for Identity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "server {}, lineage {}, Raft id {}", self.server, self.lineage, self.raft_id)
+        write!(f, "server {}, cluster ID {}, Raft id {}", self.server, self.lineage, self.raft_id)
     }
 }
 
-/// Whose store is wanted, as far as it is known.
+/// The identity that the opener expects, as far as it is known.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Expected {
-    /// Which server.
     pub server: ServerName,
-    /// Of which registry, once it has joined one.
+    /// The cluster ID, once it has joined.
     pub lineage: Option<Lineage>,
-    /// Under which Raft id, once it has one.
+    /// The Raft id, once it has one.
     pub raft_id: Option<RaftId>,
 }
 
@@ -49,7 +47,7 @@ impl fmt::Display for Expected {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "server {}", self.server)?;
         if let Some(lineage) = &self.lineage {
-            write!(f, ", lineage {lineage}")?;
+            write!(f, ", cluster ID {lineage}")?;
         }
         if let Some(id) = self.raft_id {
             write!(f, ", Raft id {id}")?;

@@ -1,9 +1,9 @@
 //! The Raft log and the vote, in sled.
 //!
-//! [`RaftLogStorage::append`] applies one batch, so the entries can be read when it returns, and
-//! leaves their completion to the flusher. While the disk's reserve is touched it refuses with
-//! [`io::ErrorKind::StorageFull`] before anything is written. A failed sync is reported through
-//! `IOFlushed`. Raft goes `Fatal` on either, see the module above for the way on.
+//! [`RaftLogStorage::append`] applies one batch, so the entries are readable when it returns, and leaves
+//! their completion to the flusher. While free space is below the reserve it fails with
+//! [`io::ErrorKind::StorageFull`] before writing anything. A failed sync is reported through `IOFlushed`.
+//! Either makes Raft `Fatal`; the parent module describes the recovery.
 
 use std::{
     fmt::Debug,
@@ -31,7 +31,7 @@ pub struct LogStore {
     engine: Arc<Engine>,
     flusher: Flusher,
     shelf: Shelf,
-    /// What Raft calls purged; older entries may still be there for an older snapshot.
+    /// The purge point that Raft sees; earlier entries may remain for an older snapshot.
     purged: Arc<Mutex<Option<LogId>>>,
 }
 
@@ -96,14 +96,14 @@ impl RaftLogStorage<Registry> for LogStore {
         self.clone()
     }
 
-    // R23: on the disk before it is told to anybody.
+    // R23: durable before the vote is sent.
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
         self.engine.write(keys::VOTE_KEY, vote)?;
         self.flusher.barrier().await
     }
 
-    // Not synced: what is committed is known again from the leader; this only lets a restarted
-    // server apply it before it hears from one.
+    // Not synced: the leader resends the commit index. This only lets a restarted server apply entries before
+    // it hears from a leader.
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
         self.engine.write(keys::COMMITTED_KEY, &committed)
     }
@@ -136,9 +136,9 @@ impl RaftLogStorage<Registry> for LogStore {
         self.flusher.barrier().await
     }
 
-    // Entries that the older of the two snapshots needs stay on the disk, so that it can serve
-    // when the newer one cannot be read. They stay only if this log really had what was purged:
-    // after a snapshot from the leader our own older entries may never have been committed.
+    // Keep the entries that the older snapshot needs, so that it can replace an unreadable newer one. But
+    // only if this log really had the purged entry: after a snapshot from the leader, our own older entries
+    // may never have been committed.
     async fn purge(&mut self, upto: LogId) -> Result<(), io::Error> {
         let own = self.log_id_at(upto.index)? == Some(upto);
         self.engine.write(keys::PURGED_KEY, &Some(upto))?;
@@ -166,7 +166,7 @@ pub(crate) fn indexes(range: &impl RangeBounds<u64>) -> Range<u64> {
     start..end.max(start)
 }
 
-/// One entry, joined from its parts and found whole.
+/// One entry, reassembled from its parts and verified.
 pub(crate) struct EntryBytes {
     pub(crate) index: u64,
     pub(crate) json: Vec<u8>,
@@ -178,7 +178,7 @@ impl EntryBytes {
     }
 }
 
-/// The entries with these indexes that are there, in order.
+/// The stored entries with these indexes, in order.
 pub(crate) fn entries(engine: &Engine, indexes: Range<u64>) -> Entries {
     Entries { parts: engine.log.range(keys::key_range(indexes)).peekable() }
 }

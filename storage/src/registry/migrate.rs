@@ -1,4 +1,4 @@
-//! Older formats become the current one when the store is opened; newer ones are refused.
+//! Migrates older store formats on opening, and refuses newer ones.
 
 use super::{engine::Engine, keys};
 use crate::StoreError;
@@ -33,7 +33,7 @@ fn found(engine: &Engine) -> Result<Found, StoreError> {
             Ok(Found::Format(0))
         }
         None if engine.log.is_empty() && engine.meta.is_empty() => Ok(Found::Nothing),
-        None => Err(StoreError::damaged(engine.dir(), "it does not say its format")),
+        None => Err(StoreError::damaged(engine.dir(), "it has no format version")),
     }
 }
 
@@ -47,7 +47,7 @@ fn from_v0(engine: &Engine) -> Result<(), StoreError> {
     let open = |name: &str| engine.db.open_tree(name).map_err(|e| fail(engine, e));
     let (old_log, old_meta) = (open(keys::V0_LOG_TREE)?, open(keys::V0_META_TREE)?);
     tracing::info!(entries = old_log.len(), dir = %engine.dir().display(), "upgrading the registry's format 0 to 1");
-    // What an upgrade that did not finish left behind.
+    // Clear what an unfinished upgrade left behind.
     engine.log.clear().map_err(|e| fail(engine, e))?;
 
     for entry in old_log.iter() {
@@ -67,7 +67,7 @@ fn from_v0(engine: &Engine) -> Result<(), StoreError> {
             engine.meta.insert(key, json).map_err(|e| fail(engine, e))?;
         }
     }
-    // All of the new before the new format is in force, and that before the old goes.
+    // Order: sync the new data, then switch the format, then delete the old data.
     engine.sync()?;
     set_format(engine)?;
     drop((old_log, old_meta));

@@ -1,4 +1,4 @@
-//! The store of the cluster registry: Raft log and vote in sled, snapshots in plain files.
+//! The registry's store: the Raft log and vote in sled, and snapshots in plain files.
 //!
 //! ```text
 //! DIR/lock           held while the store is open
@@ -6,11 +6,10 @@
 //! DIR/snapshots/     the last two snapshots (see `snapshot`)
 //! ```
 //!
-//! **After a storage error** (full disk, I/O error) nothing more is acknowledged by this opener:
-//! Raft goes `Fatal` on the first failed write and stays so, and the flusher refuses all that
-//! follows, because after a failed sync nobody knows what the disk has. Nothing that was
-//! acknowledged is lost. The way on is: shut Raft down, drop the [`RegistryStore`], await
-//! [`RegistryStore::closing`], and [`open`] again, repeatedly until there is space.
+//! **After a storage error** (full disk, I/O error) this handle acknowledges nothing more. Raft stays `Fatal`
+//! from the first failed write, and the flusher fails all later ones, because the disk's content is unknown
+//! after a failed sync. No acknowledged write is lost. To recover, shut Raft down, drop the
+//! [`RegistryStore`], await [`RegistryStore::closing`], and retry [`open`] until there is space.
 
 mod anew;
 mod check;
@@ -38,19 +37,18 @@ use self::{engine::Engine, flusher::Flusher};
 pub(crate) use self::{log_store::indexes, snapshot::Shelf};
 use crate::StoreError;
 
-/// How writes get to the disk.
+/// How writes are synced.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Flush {
     /// By one thread that completes all waiting writes with one sync (group commit).
     #[default]
     Grouped,
-    /// By the writer itself, before it goes on: for simulations, which must not depend on
-    /// threads.
+    /// By the writer itself, synchronously: for simulations, which must not depend on threads.
     Inline,
 }
 
 impl Flush {
-    /// Does what computes or waits for long where nobody else waits for the thread.
+    /// Runs slow or blocking work off the async runtime's threads.
     async fn aside<T: Send + 'static>(self, work: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
         match self {
             Self::Grouped => spawn_blocking(work).await.map_err(io::Error::other),
@@ -59,22 +57,19 @@ impl Flush {
     }
 }
 
-/// How to open a store.
 #[derive(Clone, Debug)]
 pub struct OpenOptions {
-    /// How writes get to the disk.
     pub flush: Flush,
-    /// Whose store it should be. Checked only where the store knows.
+    /// The expected identity. Checked only if the store has one.
     pub expected: Option<Expected>,
-    /// Refuse an empty folder: this server has voted before (R23).
+    /// Refuse an empty directory: this server has voted before (R23).
     pub must_exist: bool,
     /// Writes are refused as "disk full" while less than this is free, in bytes, so that there is
     /// always room to open the store and to write a snapshot.
     pub reserve: u64,
     /// Memory for sled's cache, in bytes.
     pub cache: u64,
-    /// How long to wait for another opener that may be just closing. Opening blocks: call it
-    /// where that is allowed.
+    /// How long to wait for another opener that may be closing. Opening blocks the thread.
     pub patience: Duration,
 }
 
@@ -95,7 +90,7 @@ impl Default for OpenOptions {
 pub struct RegistryStore {
     /// Log and vote. Cheap to clone.
     pub log: LogStore,
-    /// What applies the log, and its snapshots. Cheap to clone.
+    /// The state machine and its snapshots. Cheap to clone.
     pub machine: StateMachine,
     /// The registry as this server has applied it. At first as the last snapshot has it: Raft
     /// applies the rest of the committed log when it starts.
@@ -105,10 +100,10 @@ pub struct RegistryStore {
     engine: Arc<Engine>,
 }
 
-/// Opens the store in `dir`, makes it when there is none, upgrades an older format.
+/// Opens the store in `dir`, creating it or upgrading its format if necessary.
 ///
-/// What the store reads is on the disk when this returns: entries that a killed process had
-/// written but not synced are synced before Raft counts them as its own.
+/// Everything that the store reads is durable when this returns: entries that a killed process wrote but did
+/// not sync are synced before Raft counts them.
 ///
 /// # Errors
 /// See [`StoreError`].
@@ -128,7 +123,7 @@ pub fn open(dir: &Path, options: &OpenOptions) -> Result<RegistryStore, StoreErr
 }
 
 impl RegistryStore {
-    /// Records whose store this is, durably; the same identity may be bound again.
+    /// Durably binds the store to an identity; binding the same one again is allowed.
     ///
     /// # Errors
     /// [`StoreError::OtherServer`] when another identity is bound; an I/O error.
@@ -136,7 +131,7 @@ impl RegistryStore {
         identity::bind(&self.engine, identity)
     }
 
-    /// Whose store this is, if it has been recorded.
+    /// The identity that the store is bound to, if any.
     ///
     /// # Errors
     /// When the record cannot be read.
@@ -144,8 +139,8 @@ impl RegistryStore {
         identity::read(&self.engine)
     }
 
-    /// Resolves when the last user of this store (Raft's tasks included) has let go of it, so
-    /// that it can be opened again. Take it first, then drop the store.
+    /// Resolves when the store's last user, including Raft's tasks, has dropped it, so that it can be
+    /// reopened. Call this before dropping the store.
     pub fn closing(&self) -> impl Future<Output = ()> + Send + 'static {
         let mut held = self.engine.held();
         async move { while held.changed().await.is_ok() {} }

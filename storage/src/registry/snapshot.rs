@@ -1,14 +1,13 @@
-//! Snapshots in plain files: they are large, and sled does not keep large values over a power
-//! loss.
+//! Snapshots, in plain files: they are large, and sled can lose large values in a power failure.
 //!
 //! ```text
 //! magic "TSKSNAP1" (8) | format u32 | length of meta u32 | length of data u64 | CRC-32 u32 | meta | data
 //! ```
 //!
-//! Numbers are little endian; meta is what the snapshot covers, as JSON; data is the state, as
-//! JSON, exactly as it goes to another server. A file gets its name only after it is on the disk.
-//! The last two are kept: when the newest cannot be read, the one before serves, and the log
-//! since then is still there (see `LogStore::purge`).
+//! Numbers are little endian. `meta` is the snapshot's metadata and `data` the state, both as JSON; `data` is
+//! sent to other servers unchanged. A file gets its final name only once it is durable. The last two are
+//! kept: if the newest is unreadable, the previous one is used with the log since then (see
+//! `LogStore::purge`).
 
 use std::{
     fs::{self, File},
@@ -34,13 +33,13 @@ pub(crate) struct StoredSnapshot {
 }
 
 impl StoredSnapshot {
-    /// How many log entries it stands for.
+    /// The number of log entries that it covers.
     fn covers(&self) -> u64 {
         self.meta.last_log_id.map_or(0, |last| last.index + 1)
     }
 }
 
-/// Where snapshots are kept.
+/// The storage of snapshots.
 #[derive(Clone)]
 pub(crate) enum Shelf {
     Disk(PathBuf),
@@ -49,9 +48,9 @@ pub(crate) enum Shelf {
 
 impl Shelf {
     pub(crate) fn on_disk(dir: &Path) -> Result<Self, StoreError> {
-        fs::create_dir_all(dir).map_err(|e| StoreError::io("make", dir, e))?;
+        fs::create_dir_all(dir).map_err(|e| StoreError::io("create", dir, e))?;
         for (path, ending) in list(dir)? {
-            // What was being written when the process or the power went.
+            // An unfinished write from before a crash.
             if ending == "new" {
                 fs::remove_file(&path).map_err(|e| StoreError::io("remove", &path, e))?;
             }
@@ -63,7 +62,7 @@ impl Shelf {
         Self::Memory(Arc::default())
     }
 
-    /// The same snapshot on a shelf of its own, where it is in memory; the same folder otherwise.
+    /// An independent copy if it is in memory; otherwise the same directory.
     pub(crate) fn copied(&self) -> Self {
         match self {
             Self::Disk(dir) => Self::Disk(dir.clone()),
@@ -74,7 +73,7 @@ impl Shelf {
         }
     }
 
-    /// Keeps a snapshot; it is on the disk when this returns.
+    /// Stores a snapshot durably.
     pub(crate) fn put(&self, snapshot: &StoredSnapshot) -> Result<(), StoreError> {
         match self {
             Self::Memory(kept) => {
@@ -92,7 +91,7 @@ impl Shelf {
         }
     }
 
-    /// The newest snapshot that can be read. What cannot be read is put aside as `*.damaged`.
+    /// The newest readable snapshot. Unreadable ones are renamed to `*.damaged`.
     pub(crate) fn newest(&self) -> Result<Option<StoredSnapshot>, StoreError> {
         let dir = match self {
             Self::Memory(kept) => return Ok(kept.lock().unwrap_or_else(PoisonError::into_inner).clone()),
@@ -115,8 +114,8 @@ impl Shelf {
         Ok(None)
     }
 
-    /// How many log entries the snapshot before the newest stands for: the log after those must
-    /// stay. Zero when there is none.
+    /// The number of log entries that the second newest snapshot covers; later entries must be kept. Zero if
+    /// there is none.
     pub(crate) fn older_covers(&self) -> Result<u64, StoreError> {
         match self {
             Self::Memory(_) => Ok(u64::MAX),
@@ -139,7 +138,7 @@ fn write(dir: &Path, snapshot: &StoredSnapshot) -> Result<(), StoreError> {
         sync_path(dir)
     });
     written.map_err(|e| {
-        // Gives its space back; a failure to do so is mended when the store is opened.
+        // Frees its space; if this fails, the next opening removes the file.
         drop(fs::remove_file(&unfinished));
         StoreError::io("write", &path, e)
     })
@@ -171,7 +170,7 @@ fn decode(bytes: &[u8]) -> Result<StoredSnapshot, Unreadable> {
     use Unreadable::Damaged;
     let (header, body) = bytes.split_at_checked(HEADER).ok_or(Damaged("it is shorter than its header"))?;
     if header[..8] != *MAGIC {
-        return Err(Damaged("it does not begin like a snapshot"));
+        return Err(Damaged("its magic number is wrong"));
     }
     let number = |at: usize, len: usize| {
         header[at..at + len].iter().rev().fold(0u64, |n, byte| n << 8 | u64::from(*byte))
@@ -182,17 +181,17 @@ fn decode(bytes: &[u8]) -> Result<StoredSnapshot, Unreadable> {
     }
     let (meta_len, data_len) = (number(12, 4), number(16, 8));
     if body.len() as u64 != meta_len.saturating_add(data_len) {
-        return Err(Damaged("it is not as long as its header says"));
+        return Err(Damaged("its length does not match its header"));
     }
     if u64::from(crc32fast::hash(body)) != number(24, 4) {
         return Err(Damaged("its checksum does not match"));
     }
     let (meta, data) = body.split_at(meta_len as usize);
-    let meta = serde_json::from_slice(meta).map_err(|_| Damaged("what it covers cannot be read"))?;
+    let meta = serde_json::from_slice(meta).map_err(|_| Damaged("its metadata cannot be read"))?;
     Ok(StoredSnapshot { meta, data: data.to_vec() })
 }
 
-/// The snapshots in a folder with how many entries each stands for, oldest first.
+/// The snapshots in a directory with the number of entries that each covers, oldest first.
 fn snapshots(dir: &Path) -> Result<Vec<(u64, PathBuf)>, StoreError> {
     let covers = |path: &Path| path.file_stem()?.to_str()?.parse().ok();
     let found = list(dir)?.into_iter().filter(|(_, ending)| ending == ENDING);
@@ -228,7 +227,7 @@ mod tests {
         for at in 0..bytes.len() {
             let mut changed = bytes.clone();
             changed[at] ^= 1;
-            // Format 0 never was; the lowest bit of the format is the one harmless change.
+            // There was never a format 0, so the format's lowest bit is the one harmless change.
             assert!(decode(&changed).is_err() || at == 8, "byte {at} changed");
         }
     }

@@ -1,7 +1,7 @@
-//! What applies the log: the state of `tasuki-core`, in memory, published once per batch.
+//! Raft's state machine: holds the state of `tasuki-core` in memory, and publishes it once per batch.
 //!
-//! It is not written to the disk. After a restart it is the last snapshot, and Raft applies the
-//! committed log from there again; `apply` in core is deterministic, so it comes out the same.
+//! The state is not written to disk. After a restart Raft replays the committed log from the last snapshot,
+//! which gives the same state because `apply` is deterministic.
 
 use std::{
     io,
@@ -69,14 +69,13 @@ impl StateMachine {
         Ok(Self { shared: Arc::new(Shared { held, state, applied, shelf, flush, _engine: engine }) })
     }
 
-    /// Follows the state; it changes once per applied batch.
+    /// Subscribes to the state, which changes once per applied batch.
     #[must_use]
     pub fn watch(&self) -> watch::Receiver<Arc<State>> {
         self.shared.state.subscribe()
     }
 
-    /// Follows the index of the last applied entry; zero before the first. Changes after the
-    /// state does.
+    /// Subscribes to the applied index; zero before the first entry. It is updated after the state.
     #[must_use]
     pub fn applied(&self) -> watch::Receiver<u64> {
         self.shared.applied.subscribe()
@@ -86,7 +85,7 @@ impl StateMachine {
         self.shared.held.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Nobody is woken for what is `quiet`.
+    /// With `quiet`, subscribers of the state are not woken.
     fn publish(&self, held: Held, quiet: bool) {
         let (state, applied) = (Arc::clone(&held.state), index(held.applied));
         *self.held() = held;
@@ -123,12 +122,12 @@ impl RaftStateMachine<Registry> for StateMachine {
                 }
             }
         }
-        // Parts of what is still on its way concern nobody yet.
+        // Parts of an incomplete command change nothing visible.
         let quiet = batch.iter().all(|(entry, _)| is_part(entry));
         let held = self.held().clone();
         let (held, replies) = self.shared.flush.aside(move || apply_all(held, batch)).await?;
-        // Published before it is answered: who has the answer finds it in the state. And answered
-        // also when the log could not be read further, or the callers would wait for ever.
+        // Publish before replying, so that a caller reads its own write. Reply even if reading the log
+        // failed, or the callers would wait for ever.
         self.publish(held, quiet);
         for (responder, reply) in replies {
             responder.send(reply);
@@ -176,26 +175,25 @@ impl RaftSnapshotBuilder<Registry> for SnapshotBuilder {
     }
 }
 
-/// Syncing a file takes as long as the disk wants: not on a thread that others need.
+/// A sync can block for long, so it runs off the async runtime's threads.
 async fn put(shelf: &Shelf, flush: Flush, snapshot: StoredSnapshot) -> io::Result<()> {
     let shelf = shelf.clone();
     flush.aside(move || shelf.put(&snapshot)).await??;
     Ok(())
 }
 
-/// An answer, and who waits for it.
+/// A reply and its recipient.
 type Answered = (ApplyResponder<Registry>, Reply);
 
 fn is_part(entry: &Entry) -> bool {
     matches!(&entry.payload, EntryPayload::Normal(Proposal { command: Command::Part { .. }, .. }))
 }
 
-/// What these entries make of the state.
 fn apply_all(mut held: Held, batch: Vec<EntryResponder<Registry>>) -> (Held, Vec<Answered>) {
     let mut replies = Vec::new();
     for (entry, responder) in batch {
         let reply = match &entry.payload {
-            // The state behind the watch stays as it is: the first change of a batch copies it.
+            // Copy-on-write: the first change of a batch clones the published state.
             EntryPayload::Normal(proposal) => apply(Arc::make_mut(&mut held.state), proposal),
             EntryPayload::Blank => nothing_changed(&held.state),
             EntryPayload::Membership(membership) => {
@@ -209,7 +207,7 @@ fn apply_all(mut held: Held, batch: Vec<EntryResponder<Registry>>) -> (Held, Vec
     (held, replies)
 }
 
-/// Applies one entry; for the last one of a command that came in parts, that command.
+/// Applies one entry. The last entry of a multi-part command applies the reassembled command.
 pub(super) fn apply(state: &mut State, proposal: &Proposal) -> Reply {
     let Command::Whole { of } = proposal.command else { return registry::apply(state, proposal) };
     let text = state.parts.take(of);
@@ -232,18 +230,18 @@ pub(super) fn read_state(data: &[u8]) -> io::Result<State> {
     known(serde_json::from_slice(data)?)
 }
 
-/// A program that knows fewer words could read some states of a newer one by leaving out what it does
-/// not know, and would no longer agree with the others.
+/// Refuses a state at an unsupported feature level. It might parse if unknown fields are ignored, but this
+/// server would then diverge from the others.
 fn known(state: State) -> io::Result<State> {
     let level = state.level();
     if level <= KNOWN {
         return Ok(state);
     }
-    let what = format!("it is at level {level}, and this program reads {KNOWN}");
+    let what = format!("it is at level {level}, and this version supports {KNOWN}");
     Err(io::Error::new(io::ErrorKind::InvalidData, what))
 }
 
-/// Raft's own entries need an answer too: the revision as it is.
+/// The reply to Raft's own entries: the current revision.
 fn nothing_changed(state: &State) -> Reply {
     Reply::Applied { revision: state.revision, raft_id: None }
 }

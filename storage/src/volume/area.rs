@@ -1,30 +1,29 @@
-//! A place of bytes.
+//! The interface to a volume's backing storage.
 
 use std::{fmt::Debug, io, path::Path};
 
-/// Bytes on a disk, or in memory for tests. All calls may come from any thread at any time. What two
-/// writes to the same place leave that are under way together is not said: callers exclude that.
+/// A range of bytes on a disk, or in memory for tests. Any call may come from any thread. The result of
+/// concurrent overlapping writes is undefined: callers must prevent them.
 pub trait Area: Debug + Send + Sync + 'static {
-    /// Where it is, for messages.
+    /// Its path, for messages.
     fn place(&self) -> &Path;
 
-    /// Its size in bytes when it was opened, or measured last.
+    /// Its size in bytes, as last measured.
     fn size(&self) -> u64;
 
-    /// Looks how large it is now.
+    /// Measures its current size.
     ///
     /// # Errors
-    /// When the system refuses.
+    /// When the system call fails.
     fn measure(&self) -> io::Result<u64>;
 
-    /// Reads all of `bytes` from there.
+    /// Fills `bytes` from `offset`.
     ///
     /// # Errors
-    /// When the disk fails, or the area ends before.
+    /// When the disk fails, or the range is beyond the end.
     fn read_at(&self, bytes: &mut [u8], offset: u64) -> io::Result<()>;
 
-    /// As `read_at`, where that needs no wait for the disk. `false`: it would; what is in `bytes` then
-    /// means nothing.
+    /// Like `read_at`, but returns `false` if it would block; `bytes` is then undefined.
     ///
     /// # Errors
     /// As `read_at`.
@@ -33,15 +32,15 @@ pub trait Area: Debug + Send + Sync + 'static {
         Ok(false)
     }
 
-    /// Writes all of `bytes` there. It is seen by reads from now on, and durable after a `flush` that
-    /// begins after this returned.
+    /// Writes all of `bytes`. The data is visible to reads at once, and durable after a `flush` that begins
+    /// after this returns.
     ///
     /// # Errors
-    /// When the disk fails or is full. What is there then is not known.
+    /// When the disk fails or is full. The range's content is then undefined.
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()>;
 
-    /// What was written there is on its way to the disk from now on, without a wait: a flush soon
-    /// afterwards has less to do. Says nothing of what becomes of it; the flush does.
+    /// Starts writeback of a range without waiting, so that the next flush has less to do. Only the flush
+    /// reports errors.
     fn start_writing(&self, offset: u64, length: u64) {
         let (_, _) = (offset, length);
     }
@@ -55,27 +54,27 @@ pub trait Area: Debug + Send + Sync + 'static {
         self.flush()
     }
 
-    /// What was written before is durable when this returns.
+    /// Makes all completed writes durable.
     ///
     /// # Errors
-    /// When the disk fails. What was not durable before may be lost from then on, and a later flush
-    /// that goes well says nothing about it: the copy has failed.
+    /// When the disk fails. Unflushed writes may then be lost, even if a later flush succeeds: the replica
+    /// has failed.
     fn flush(&self) -> io::Result<()>;
 
-    /// Gives the space up; it reads as zeroes from then on. Durable as a write is.
+    /// Deallocates a range, which then reads as zeroes. Durable after a flush.
     ///
     /// # Errors
     /// As `write_at`.
     fn trim(&self, offset: u64, length: u64) -> io::Result<()>;
 
-    /// Makes it zeroes; its space stays.
+    /// Zeroes a range, keeping it allocated.
     ///
     /// # Errors
     /// As `write_at`.
     fn zero(&self, offset: u64, length: u64) -> io::Result<()>;
 
-    /// Makes it zeroes by writing them, so that later writes there need no new space, and no note of
-    /// the file system: on ext4 they are twice as fast.
+    /// Zeroes a range by writing it, so that later writes need no allocation or metadata update. On ext4 that
+    /// makes them twice as fast.
     ///
     /// # Errors
     /// As `write_at`.
@@ -92,17 +91,16 @@ pub trait Area: Debug + Send + Sync + 'static {
     }
 }
 
-/// What a failure means for who asked.
+/// The class of an I/O error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// There is no space under the area (ENOSPC, EDQUOT).
+    /// The underlying storage is full (ENOSPC, EDQUOT).
     NoSpace,
     /// The disk failed.
     Disk,
 }
 
 impl Fault {
-    /// Which one an error is.
     #[must_use]
     pub fn of(error: &io::Error) -> Self {
         if crate::error::is_full(error) { Self::NoSpace } else { Self::Disk }

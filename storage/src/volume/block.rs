@@ -1,11 +1,11 @@
-//! One block of a management area: 4096 bytes with a seal, so that a torn, foreign or misplaced one is
-//! recognised.
+//! One block of a management area: 4096 bytes with a header and checksum, so that a torn, foreign or
+//! misplaced block is detected.
 //!
 //! ```text
 //!  0  magic     "TASUKIMD"       40  number      u32, of the page
-//!  8  format    u16              44  tenure      u32, which holder of the place it is of
+//!  8  format    u16              44  tenure      u32, the slot's generation
 //! 10  kind      u16              48  length      u32, of the payload
-//! 12  place     u32              52  checksum    u32, CRC-32 over everything else
+//! 12  place     u32, the slot    52  checksum    u32, CRC-32 over everything else
 //! 16  area id   16 bytes         56  superblock  u64, the newest when this was written
 //! 32  sequence  u64, grows       64  payload
 //! ```
@@ -17,12 +17,12 @@ const MAGIC: &[u8; 8] = b"TASUKIMD";
 /// The longest payload.
 pub const PAYLOAD: usize = BLOCK - HEAD;
 
-/// Names a management area since it was made: blocks from before are not its own.
+/// Identifies one initialisation of a management area, so that older blocks are ignored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct AreaId(pub [u8; 16]);
 
 impl AreaId {
-    /// One that nobody else has.
+    /// A random id.
     pub fn fresh() -> std::io::Result<Self> {
         let text = std::fs::read_to_string("/proc/sys/kernel/random/uuid")?;
         let mut id = [0; 16];
@@ -34,10 +34,9 @@ impl AreaId {
     }
 }
 
-/// What a block is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// Whose the copy is.
+    /// The replica's identity and state.
     Superblock = 1,
     /// The activity log's table.
     Log = 2,
@@ -45,41 +44,38 @@ pub enum Kind {
     Map = 3,
 }
 
-/// A block's head.
+/// A block's header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Head {
-    /// What it is for.
     pub kind: Kind,
-    /// Of which area.
     pub area: AreaId,
-    /// Which of several: place in the ring, or peer.
+    /// The slot in the log's ring, or the peer's slot.
     pub place: u32,
-    /// Which page.
+    /// The page number.
     pub number: u32,
-    /// Which holder of the place.
+    /// The slot's generation, which changes when it is reassigned.
     pub tenure: u32,
-    /// Which writing.
+    /// Increases with each write.
     pub sequence: u64,
     /// The newest superblock when this was written.
     pub superblock: u64,
 }
 
-/// What was found where a block should be.
+/// The result of decoding a block.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Found {
     /// Zeroes: never written.
     Blank,
-    /// As it was written.
+    /// Intact.
     Whole(Head, Vec<u8>),
-    /// Written half-way, or damaged later. A first writing that was torn may have no head yet.
+    /// Partly written, or damaged later. A torn first write may have no header yet.
     Torn,
     /// Written by a newer version of Tasuki.
     Newer(u16),
-    /// Something else.
     Strange,
 }
 
-/// Makes a block. `None`: the payload is too long.
+/// Encodes a block; `None` if the payload is too long.
 pub fn seal(head: &Head, payload: &[u8]) -> Option<[u8; BLOCK]> {
     let mut block = [0; BLOCK];
     block.get_mut(HEAD..HEAD + payload.len())?.copy_from_slice(payload);
@@ -98,7 +94,7 @@ pub fn seal(head: &Head, payload: &[u8]) -> Option<[u8; BLOCK]> {
     Some(block)
 }
 
-/// Looks at a block that should be of this kind.
+/// Decodes a block of the expected kind.
 pub fn open(kind: Kind, block: &[u8]) -> Found {
     if block.iter().all(|byte| *byte == 0) {
         return Found::Blank;
@@ -107,7 +103,8 @@ pub fn open(kind: Kind, block: &[u8]) -> Found {
         return Found::Strange;
     }
     if get::<8>(block, 0) != *MAGIC {
-        // A disk writes sectors of 512 bytes whole: the first of a torn first writing may still be blank.
+        // Sectors of 512 bytes are written atomically: after a torn first write, the first may still be
+        // blank.
         let first = block.get(..512).unwrap_or_default();
         return if first.iter().all(|byte| *byte == 0) { Found::Torn } else { Found::Strange };
     }
@@ -176,7 +173,7 @@ mod tests {
         assert!(seal(&head(4), &[0; PAYLOAD + 1]).is_none());
     }
 
-    /// At every byte, so that it does not matter what the disk writes whole.
+    /// Cuts at every byte, so that the disk's atomic write size does not matter.
     #[test]
     fn a_block_that_was_written_half_way_is_never_whole() {
         let (old, new) = (seal(&head(9), &[b'x'; PAYLOAD]).unwrap(), seal(&head(10), b"new").unwrap());

@@ -1,15 +1,15 @@
-//! What an area holds, as far as its first bytes tell.
+//! Detects existing content on an area by its signature, as `blkid` does.
 
 use std::{fmt, io};
 
 use super::area::Area;
 
-/// Something that would be lost if the area were written over.
+/// Content that would be lost if the area were overwritten.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Content {
     /// A file system, by its name for `mount -t`.
     FileSystem(&'static str),
-    /// Something else that is in use as such.
+    /// Other known content, such as swap or LVM.
     Other(&'static str),
 }
 
@@ -22,7 +22,7 @@ impl fmt::Display for Content {
     }
 }
 
-/// Where what stands, and what it means. The more certain come first.
+/// Offset, signature and meaning. The more reliable signatures come first.
 const MARKS: [(u64, &[u8], Content); 14] = [
     (0, b"XFSB", Content::FileSystem("xfs")),
     (0x1_0040, b"_BHRfS_M", Content::FileSystem("btrfs")),
@@ -46,10 +46,10 @@ const FAT: [u64; 2] = [54, 82];
 impl Content {
     pub(super) const MANAGEMENT: Self = Self::Other("a management area of a volume");
 
-    /// What is there; `None` when it is nothing known.
+    /// The area's content; `None` if it has no known signature.
     ///
     /// # Errors
-    /// When the area fails.
+    /// When reading fails.
     pub fn of(area: &dyn Area) -> io::Result<Option<Self>> {
         if holds(area, EXT_MAGIC, b"\x53\xef")? {
             return Ok(Some(Self::FileSystem(ext(area)?)));
@@ -67,7 +67,7 @@ impl Content {
         Ok(holds(area, 510, b"\x55\xaa")?.then_some(Self::Other("a partition table")))
     }
 
-    /// The file system, where it is one.
+    /// The file system's type, if it is one.
     #[must_use]
     pub fn file_system(&self) -> Option<&'static str> {
         match self {
@@ -86,7 +86,7 @@ fn holds(area: &dyn Area, at: u64, mark: &[u8]) -> io::Result<bool> {
     Ok(found == mark)
 }
 
-/// Which of the three: with a journal it is ext3 at least, with extents or 64-bit numbers ext4.
+/// A journal means at least ext3; extents or 64-bit block numbers mean ext4.
 fn ext(area: &dyn Area) -> io::Result<&'static str> {
     let mut features = [0; 8];
     area.read_at(&mut features, EXT_FEATURES)?;

@@ -1,93 +1,64 @@
-//! What can be wrong with an area. Each has a code that operators can look up.
+//! Errors of a volume's areas, each with an error code.
 
 use std::{io, path::PathBuf};
 
 use super::superblock::Owner;
 
-/// Why an area is not used.
+/// Why an area cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum AreaError {
-    /// The system refused, or the disk failed.
+    /// A system call or the disk failed.
     #[error("TSK-1820: cannot {what} {}: {source}", path.display())]
     Io {
-        /// What was tried.
+        /// The operation that failed.
         what: &'static str,
-        /// With which area.
         path: PathBuf,
-        /// Why not.
         source: io::Error,
     },
-    /// Somebody else has it.
     #[error("TSK-1821: {} is in use: {by}", path.display())]
-    InUse {
-        /// Which area.
-        path: PathBuf,
-        /// By whom.
-        by: String,
-    },
-    /// It is a management area, but another's.
+    InUse { path: PathBuf, by: String },
+    /// The management area belongs to another replica.
     #[error("TSK-1822: the management area {} belongs to {found}, not to {expected}", path.display())]
     NotOurs {
-        /// Which area.
         path: PathBuf,
-        /// Whose it is.
+        /// The owner that is stored.
         found: Owner,
-        /// Who wanted to open it.
+        /// The owner that the caller expected.
         expected: Owner,
     },
-    /// It holds something else.
     #[error("TSK-1823: the management area {} holds something else: {what}", path.display())]
-    Foreign {
-        /// Which area.
-        path: PathBuf,
-        /// What was found.
-        what: String,
-    },
-    /// What was durable is missing or unreadable.
+    Foreign { path: PathBuf, what: String },
+    /// Durable data is missing or unreadable.
     #[error("TSK-1824: the management area {} is damaged: {what}", path.display())]
-    Damaged {
-        /// Which area.
-        path: PathBuf,
-        /// What was found.
-        what: String,
-    },
+    Damaged { path: PathBuf, what: String },
     /// A newer version of Tasuki wrote it.
     #[error(
-        "TSK-1825: the management area {} has format {found}, this version of Tasuki knows formats up to {known}",
+        "TSK-1825: the management area {} has format {found}, but this version of Tasuki supports formats \
+         up to {known}",
         path.display()
     )]
     NewerFormat {
-        /// Which area.
         path: PathBuf,
-        /// Its format.
         found: u16,
-        /// The newest that this program knows.
+        /// The newest format that this version supports.
         known: u16,
     },
-    /// It has not the size that it should have.
     #[error("TSK-1826: {} has {found} bytes: {expected}", path.display())]
     Size {
-        /// Which area.
         path: PathBuf,
-        /// Its size.
         found: u64,
-        /// What it should be.
+        /// The requirement that the size violates.
         expected: String,
     },
-    /// Nothing was ever written there.
+    /// It was never initialised.
     #[error("TSK-1827: the management area {} is blank", .0.display())]
     Blank(PathBuf),
-    /// There is no space for the file, or under it.
+    /// The file system or the underlying storage is full.
     #[error("TSK-1828: there is no space left for {}", .0.display())]
     Full(PathBuf),
-    /// It must not be given to a volume (C5).
+    /// It must not be used for a volume.
     #[error("TSK-1829: {} cannot be an area of a volume: {why}", path.display())]
-    Refused {
-        /// Which area.
-        path: PathBuf,
-        /// Why not.
-        why: String,
-    },
+    Refused { path: PathBuf, why: String },
 }
 
 impl AreaError {
@@ -108,7 +79,7 @@ impl AreaError {
         }
     }
 
-    /// Whether the disk failed or is full, and not what stands on it is wrong.
+    /// Whether the disk failed or is full, as opposed to having the wrong content.
     #[must_use]
     pub fn is_disk(&self) -> bool {
         matches!(self, Self::Io { .. } | Self::Full(_))

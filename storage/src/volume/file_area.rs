@@ -1,9 +1,9 @@
-//! A block device or a file as an area.
+//! An area on a block device or a file.
 //!
-//! Through the kernel's cache, not past it. Measured here with single 4 KiB writes, each flushed: 95 % of
-//! the rate of direct I/O; with a flush after 32 writes three times as much; sequential reads come ahead
-//! of time; and nothing needs to be aligned. Durable is what `fdatasync` or a write with `RWF_DSYNC` said.
-//! A failed one is final: the kernel has dropped what it could not write.
+//! It uses buffered I/O. With single flushed 4 KiB writes that measured 95 % of the rate of direct I/O, and
+//! three times that rate with one flush per 32 writes. It also gives read-ahead, and needs no alignment. Data
+//! is durable after `fdatasync` or a write with `RWF_DSYNC`. A failure of either is final: the kernel has
+//! dropped the pages that it could not write.
 
 use std::{
     fs::{self, File, OpenOptions},
@@ -26,15 +26,15 @@ use super::{
     start_writing::start_writing,
 };
 
-/// What the kernel can make zeroes of: whole blocks of this size.
+/// The alignment that `fallocate` needs for zeroing.
 const UNIT: u64 = 4096;
 
-/// The most that is written at a time, in bytes. The kernel caches what comes in one write as one piece, and
-/// walks through all blocks of a piece at each later write to one of them: after writes of 1 MiB a 4 KiB
-/// write took 20 µs here, after writes of 32 KiB 2.7 µs. A first write of 1 MiB takes 40 µs more for it.
+/// The largest single write, in bytes. The page cache keeps one write in one folio, and walks all of its
+/// blocks on each later write to it: a 4 KiB write measured 20 µs after writes of 1 MiB, and 2.7 µs after
+/// writes of 32 KiB. Splitting adds 40 µs to a first write of 1 MiB.
 const PIECE: usize = 32 << 10;
 
-/// A device or file that this program has for itself.
+/// A device or file that this process has opened exclusively.
 #[derive(Debug)]
 pub struct FileArea {
     file: File,
@@ -43,10 +43,10 @@ pub struct FileArea {
 }
 
 impl FileArea {
-    /// Opens a data area. `size` is that of a file; a missing file is made, with its space.
+    /// Opens a data area. `size` applies to a file, which is created and preallocated if it is missing.
     ///
     /// # Errors
-    /// When it is in use, of another size, refused (C5), cannot be opened, or there is no space.
+    /// When it is in use, has another size, is not allowed, cannot be opened, or there is no space.
     pub fn data(path: &Path, size: Option<u64>) -> Result<Self, AreaError> {
         if let Some(size) = size {
             make_missing(path, size, |file| space(file, 0, size))?;
@@ -59,28 +59,28 @@ impl FileArea {
                 Err(AreaError::Size { path: path.to_owned(), found, expected })
             }
             _ if found < UNIT => {
-                let expected = format!("a data area has at least {UNIT}");
+                let expected = format!("a data area needs at least {UNIT}");
                 Err(AreaError::Size { path: path.to_owned(), found, expected })
             }
             _ => Ok(area),
         }
     }
 
-    /// Opens a management area. A missing file is made.
+    /// Opens a management area, creating the file if it is missing.
     ///
     /// # Errors
-    /// When it is in use, too small, refused (C5), cannot be opened, or there is no space.
+    /// When it is in use, too small, not allowed, cannot be opened, or there is no space.
     pub fn management(path: &Path) -> Result<Self, AreaError> {
         make_missing(path, MANAGEMENT_FILE, |file| space(file, 0, MANAGEMENT_FILE))?;
         let area = Self::open(path)?;
         if area.size() < MANAGEMENT_LEAST {
-            let expected = format!("a management area has at least {MANAGEMENT_LEAST}");
+            let expected = format!("a management area needs at least {MANAGEMENT_LEAST}");
             return Err(AreaError::Size { path: path.to_owned(), found: area.size(), expected });
         }
         Ok(area)
     }
 
-    /// Opens what is there, for this program alone.
+    /// Opens an existing file or device exclusively.
     fn open(path: &Path) -> Result<Self, AreaError> {
         let error = |what| move |error| AreaError::io(what, path, error);
         let kind = fs::metadata(path).map_err(error("open"))?.file_type();
@@ -95,10 +95,8 @@ impl FileArea {
         if let Some(rule) = occupants.first() {
             return Err(AreaError::Refused { path: path.to_owned(), why: rule.to_string() });
         }
-        let in_use = || AreaError::InUse {
-            path: path.to_owned(),
-            by: "another program has opened it, and did not say who it is".to_owned(),
-        };
+        let in_use =
+            || AreaError::InUse { path: path.to_owned(), by: "an unknown program has it open".to_owned() };
         let alone = if kind.is_block_device() { OFlags::EXCL } else { OFlags::empty() };
         let flags = i32::try_from((alone | OFlags::NONBLOCK).bits()).unwrap_or_default();
         let file = match OpenOptions::new().read(true).write(true).custom_flags(flags).open(path) {
@@ -114,16 +112,16 @@ impl FileArea {
         Ok(area)
     }
 
-    /// Makes a file larger, with its space; a device is as large as it is. The size then, in bytes.
+    /// Extends and preallocates a file; a device is only measured. Never shrinks. Returns the size in bytes.
     ///
     /// # Errors
-    /// When there is no space, or the system refuses. Nothing is ever made smaller.
+    /// When there is no space, or a system call fails.
     pub fn grow(&self, size: u64) -> Result<u64, AreaError> {
         let now = self.measure().map_err(|error| AreaError::io("measure", &self.path, error))?;
         if !self.is_device() && size > now {
             space(&self.file, now, size - now)
                 .and_then(|()| self.file.sync_all())
-                .map_err(|error| AreaError::io("make larger", &self.path, error))?;
+                .map_err(|error| AreaError::io("extend", &self.path, error))?;
         }
         self.measure().map_err(|error| AreaError::io("measure", &self.path, error))
     }
@@ -134,7 +132,7 @@ impl FileArea {
         self.file.metadata().is_ok_and(|found| found.file_type().is_block_device())
     }
 
-    /// Makes zeroes of whole units with these flags, and of what is before and after by writing.
+    /// Zeroes the aligned middle with `fallocate` and these flags, and the edges by writing.
     fn zeroes(&self, offset: u64, length: u64, flags: &[FallocateFlags]) -> io::Result<()> {
         let end = offset.saturating_add(length);
         if end > self.size() {
@@ -233,7 +231,7 @@ impl Area for FileArea {
 }
 
 impl FileArea {
-    /// A file would grow otherwise.
+    /// Rejects a write beyond the end, which would extend a file.
     fn inside(&self, length: usize, offset: u64) -> io::Result<()> {
         if offset.saturating_add(length as u64) <= self.size() {
             return Ok(());
@@ -242,14 +240,14 @@ impl FileArea {
     }
 }
 
-/// Gives a part of a file its space.
+/// Preallocates a range of a file.
 fn space(file: &File, from: u64, length: u64) -> io::Result<()> {
     fallocate(file, FallocateFlags::empty(), from, length).map_err(io::Error::from)
 }
 
-/// Makes a file unless something is there. It has its name only once it is whole.
+/// Creates a file if the path does not exist. It gets its name only once it is complete.
 fn make_missing(path: &Path, size: u64, fill: impl FnOnce(&File) -> io::Result<()>) -> Result<(), AreaError> {
-    let error = |error| AreaError::io("make", path, error);
+    let error = |error| AreaError::io("create", path, error);
     match fs::metadata(path) {
         Err(missing) if missing.kind() == io::ErrorKind::NotFound => {}
         Err(other) => return Err(error(other)),

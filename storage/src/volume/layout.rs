@@ -1,11 +1,11 @@
-//! Where what stands in a management area. It is the same for every size of volume, so that a volume can
-//! grow: geometry keeps a dirty map below a mebibyte.
+//! The on-disk layout of a management area. It is the same for every volume size, so that a volume can grow:
+//! the geometry keeps each dirty map below 1 MiB.
 //!
 //! ```text
-//!  block 0            superblock, one copy
+//!  block 0            superblock, first copy
 //!  blocks 1..=64      activity log: a ring
-//!  block 65           superblock, the other copy: far from the first, so that who writes over the
-//!                     beginning of the wrong disk is noticed and does not take both
+//!  block 65           superblock, second copy: far from the first, so that overwriting the
+//!                     start of the disk by mistake is detected and does not destroy both
 //!  blocks 66..        dirty maps: for each of three peers, for each page, two blocks
 //! ```
 
@@ -13,7 +13,7 @@ use tasuki_core::mirror::geometry::{COPIES_LIMIT, EXTENTS_LIMIT, MAP_PAGE_BITS};
 
 /// Bytes of a block.
 pub const BLOCK: usize = 4096;
-/// Bytes of a block's head.
+/// Bytes of a block's header.
 pub const HEAD: usize = 64;
 /// The format that this program writes, and the newest that it reads.
 pub const FORMAT: u16 = 1;
@@ -30,28 +30,28 @@ const FIRST_MAP: u64 = SECOND_SUPERBLOCK + 1;
 
 /// Bytes that are used.
 pub const USED: u64 = (FIRST_MAP + PEERS as u64 * MAP_PAGES * 2) * BLOCK as u64;
-/// A management area has at least so many bytes (C5).
+/// The minimum size of a management area, in bytes.
 pub const MANAGEMENT_LEAST: u64 = 10_000_000;
-/// The size of a management area that is a file and was missing.
+/// The size of a newly created management file.
 pub const MANAGEMENT_FILE: u64 = 10 * 1024 * 1024;
 
-/// Where a superblock of this sequence number is: two in turn.
+/// The offset of the superblock with this sequence number; two copies alternate.
 pub fn superblock(sequence: u64) -> u64 {
     let block = if sequence.is_multiple_of(2) { 0 } else { SECOND_SUPERBLOCK };
     block * BLOCK as u64
 }
 
-/// The place in the ring of this sequence number.
+/// The ring slot of this sequence number.
 pub fn log_place(sequence: u64) -> u64 {
     sequence % LOG_BLOCKS
 }
 
-/// Where a place of the ring is.
+/// The offset of a ring slot.
 pub fn log(place: u64) -> u64 {
     (FIRST_LOG + place) * BLOCK as u64
 }
 
-/// Where a page of a peer's dirty map of this sequence number is: two in turn.
+/// The offset of a dirty map page with this sequence number; two copies alternate.
 pub fn map(peer: usize, page: u32, sequence: u64) -> u64 {
     (FIRST_MAP + (peer as u64 * MAP_PAGES + u64::from(page)) * 2 + sequence % 2) * BLOCK as u64
 }

@@ -1,10 +1,10 @@
-//! The management area of one copy: superblock, activity log, dirty maps.
+//! The management area (metadata) of one replica: superblock, activity log and dirty maps.
 //!
-//! Everything is double-buffered and carries a checksum: what was being written when the power went is
-//! not taken, what was written before is. A call that returned is durable. Once a write has failed,
-//! nothing is written any more: what stands there is not known, and so the copy has failed.
+//! Everything is double-buffered and checksummed, so after a power loss a torn write is ignored and the
+//! previous version is used. A write is durable when its call returns. After a failed write the content is
+//! unknown: nothing more is written, and the replica has failed.
 //!
-//! The three parts have locks of their own: the log never waits for a map.
+//! The three parts have separate locks, so the log never waits for a map.
 
 mod log;
 mod maps;
@@ -29,7 +29,7 @@ use super::{
     superblock::Superblock,
 };
 
-/// An open management area. Calls wait for the disk; they may come from any thread.
+/// An open management area. Calls block on the disk, and may come from any thread.
 #[derive(Debug)]
 pub struct Management {
     area: Arc<dyn Area>,
@@ -49,22 +49,21 @@ struct Numbered {
 }
 
 impl Management {
-    /// What the superblock says now.
     #[must_use]
     pub fn superblock(&self) -> Superblock {
         lock(&self.head).superblock.clone()
     }
 
-    /// The same, as two copies tell each other of it.
+    /// The state that replicas exchange.
     #[must_use]
     pub fn copy(&self) -> LocalCopy {
         lock(&self.head).superblock.copy()
     }
 
-    /// Changes the superblock; durable when this returns. Nothing is written when nothing changed.
+    /// Changes the superblock durably. An unchanged one is not written.
     ///
     /// # Errors
-    /// When the area fails; the superblock is as before then, for this program.
+    /// When the area fails; the superblock in memory is then unchanged.
     pub fn store(&self, change: impl FnOnce(&mut Superblock)) -> Result<(), AreaError> {
         let mut head = lock(&self.head);
         let mut new = head.superblock.clone();
@@ -78,8 +77,7 @@ impl Management {
         Ok(())
     }
 
-    /// Keeps an epoch; durable when this returns. An epoch never goes back: an older one changes
-    /// nothing (R31).
+    /// Stores an epoch durably. An older epoch changes nothing (R31).
     ///
     /// # Errors
     /// When the area fails.
@@ -87,7 +85,7 @@ impl Management {
         self.store(|superblock| superblock.epoch = superblock.epoch.max(epoch))
     }
 
-    /// Why nothing is written any more, once a write has failed.
+    /// The error of the first failed write, after which nothing is written.
     #[must_use]
     pub fn failure(&self) -> Option<&str> {
         self.failed.get().map(String::as_str)
@@ -110,7 +108,7 @@ impl Management {
     /// Writes, unless a write has failed before.
     fn writing(&self, write: impl FnOnce(&dyn Area) -> io::Result<()>) -> Result<(), AreaError> {
         if let Some(why) = self.failed.get() {
-            return Err(self.error("write", io::Error::other(format!("it failed before: {why}"))));
+            return Err(self.error("write", io::Error::other(format!("an earlier write failed: {why}"))));
         }
         write(&*self.area).map_err(|error| {
             let _the_first_counts = self.failed.set(error.to_string());

@@ -1,8 +1,7 @@
-//! An area in memory, for tests: it fails, waits, tears and loses its power on demand.
+//! An in-memory area for tests, which can fail, block, tear writes and lose power on demand.
 //!
-//! What was written is seen at once, as in the kernel's cache, by everybody who has the area. What was not
-//! made durable is a list: at a power loss the test says of every sector of it whether the disk had got
-//! to it, in whatever order.
+//! Writes are visible at once, as in the page cache. At a power loss the test decides, for each sector that
+//! is not yet durable, whether it reached the disk.
 
 mod bytes;
 
@@ -17,26 +16,22 @@ use std::{
 use self::bytes::{Bytes, PAGE, What, Written};
 use super::area::Area;
 
-/// What a disk writes whole, at least.
+/// The smallest unit that a disk writes atomically.
 pub const SECTOR: u64 = 512;
 
-/// What is being asked of the area.
+/// An operation on the area, with offset and length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operation {
-    /// Read from there so much.
     Read(u64, u64),
-    /// Write there so much.
     Write(u64, u64),
-    /// Make that zeroes.
     Zero(u64, u64),
-    /// Flush.
     Flush,
 }
 
 /// A sector that was written and not made durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Unsynced {
-    /// Of which write, counted from the oldest that was not made durable.
+    /// The write's index among those that are not durable, oldest first.
     pub write: usize,
     /// Which sector of the area.
     pub sector: u64,
@@ -68,7 +63,6 @@ impl Debug for MemoryArea {
 }
 
 impl MemoryArea {
-    /// One of zeroes.
     #[must_use]
     pub fn new(size: u64) -> Self {
         let kept = Kept {
@@ -82,19 +76,17 @@ impl MemoryArea {
         Self { kept: Arc::new(Mutex::new(kept)) }
     }
 
-    /// Asks this before everything that is done, without any lock: it may wait, and what it answers
-    /// with an error is not done.
+    /// Calls `watcher` before each operation, without a lock. It may block, and an error fails the operation.
     pub fn watch(&self, watcher: impl Fn(Operation) -> io::Result<()> + Send + Sync + 'static) {
         self.kept().watcher = Some(Arc::new(watcher));
     }
 
-    /// Asks nobody any more.
+    /// Removes the watcher.
     pub fn unwatch(&self) {
         self.kept().watcher = None;
     }
 
-    /// The power is gone. Of what was not durable, the sectors are kept of which `survives` says so;
-    /// it is asked in the order of the writes.
+    /// Simulates a power loss. `survives` is asked, in write order, for each sector that is not durable.
     pub fn power_loss(&self, mut survives: impl FnMut(Unsynced) -> bool) {
         let mut kept = self.kept();
         let mut left = std::mem::take(&mut kept.durable);
@@ -121,7 +113,7 @@ impl MemoryArea {
         self.kept().unsynced.iter().filter(|written| !written.durable).count()
     }
 
-    /// Another area that is as this one is now, and nobody watches it.
+    /// An independent copy, without the watcher.
     #[must_use]
     pub fn snapshot(&self) -> Self {
         let kept = self.kept();
@@ -136,12 +128,11 @@ impl MemoryArea {
         Self { kept: Arc::new(Mutex::new(copy)) }
     }
 
-    /// It is as large as this from now on.
     pub fn resize(&self, size: u64) {
         self.kept().size = size;
     }
 
-    /// Whether the two hold the same bytes; where they differ first otherwise.
+    /// The offset of the first difference; `None` if both hold the same bytes.
     #[must_use]
     pub fn differs(&self, other: &Self) -> Option<u64> {
         let (own, theirs) = (self.kept().seen.clone(), other.kept().seen.clone());
@@ -164,7 +155,7 @@ impl MemoryArea {
         watcher.map_or(Ok(()), |watcher| watcher(operation))
     }
 
-    /// The number of the write.
+    /// Returns the write's number.
     fn write(&self, offset: u64, what: What) -> io::Result<u64> {
         let mut kept = self.kept();
         kept.writes += 1;
@@ -179,8 +170,8 @@ impl MemoryArea {
 }
 
 impl Kept {
-    /// These writes are durable from now on. They take their turn: what was written before and is not
-    /// durable does not come over them.
+    /// Marks these writes as durable. They are applied in order, so that an earlier unsynced write cannot
+    /// overwrite them.
     fn synced(&mut self, which: impl Fn(u64) -> bool) {
         for written in self.unsynced.iter_mut().filter(|written| which(written.number)) {
             written.durable = true;
@@ -227,7 +218,7 @@ impl Area for MemoryArea {
 
     fn write_durable(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
         self.ask(Operation::Write(offset, bytes.len() as u64))?;
-        // It is in the cache, and a power loss can tear it, until the disk has it.
+        // A power loss can tear it until the flush completes.
         let number = self.write(offset, What::Bytes(bytes.to_vec()))?;
         self.ask(Operation::Flush)?;
         self.kept().synced(|written| written == number);

@@ -1,20 +1,20 @@
-//! What a server keeps of a mirrored volume: the data area, and the management area beside it.
+//! The storage of one replica of a mirrored volume: its data area and its management area (metadata).
 //!
-//! | module | what |
+//! | module | contents |
 //! |---|---|
-//! | [`area`] | a place of bytes: what both areas are made of, and what a failure of one means |
-//! | [`file_area`] | a block device or a file as an area, opened by one program only |
-//! | [`memory`] | an area in memory that fails, tears and loses its power on demand, for tests |
-//! | [`occupant`] | who uses a device already, and which devices nobody may give to a volume (C5) |
-//! | `start_writing` | one call of the kernel that makes a flush shorter |
-//! | [`content`] | what an area holds: a file system, for example |
-//! | [`superblock`] | whose the copy is, and what it knows of itself |
-//! | [`management`] | the management area: superblock, activity log and dirty maps, each durable when said so |
-//! | `layout`, `block` | where what stands, and a block that is recognised when it is torn |
-//! | [`error`] | what can be wrong with an area, each with a code for operators |
+//! | [`area`] | the interface to backing storage, and the classes of I/O error |
+//! | [`file_area`] | an area on a block device or file, opened exclusively |
+//! | [`memory`] | an in-memory area with fault injection, for tests |
+//! | [`occupant`] | detects devices that are in use, or must not be used for a volume |
+//! | `start_writing` | starts writeback early, to shorten a flush |
+//! | [`content`] | detects existing content, such as a file system |
+//! | [`superblock`] | a replica's identity and state |
+//! | [`management`] | the management area: superblock, activity log and dirty maps |
+//! | `layout`, `block` | the on-disk layout, and checksummed blocks |
+//! | [`error`] | errors, each with an error code |
 //!
-//! Nothing here decides: which extents are dirty and which regions may leave the activity log is
-//! `tasuki_core::mirror`'s. All calls wait for the disk; none may be made where others wait.
+//! This module has no policy: `tasuki_core::mirror` decides which extents are dirty and which regions may
+//! leave the activity log. All calls block on the disk, so do not make them on a shared thread.
 
 pub mod area;
 mod block;

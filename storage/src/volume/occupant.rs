@@ -1,5 +1,5 @@
-//! Who uses a device or file already, and which ones nobody may give to a volume (C5). Read from
-//! `/proc`, `/sys` and `/etc/fstab`; what cannot be read says nothing, and opening it alone decides then.
+//! Detects whether a device or file is in use, or must not be used for a volume. Reads `/proc`, `/sys` and
+//! `/etc/fstab`; an unreadable source is ignored, and the exclusive open then decides.
 
 use std::{
     fmt, fs,
@@ -12,13 +12,13 @@ use std::{
 pub enum Occupant {
     /// It is mounted there.
     Mounted(PathBuf),
-    /// Another device is made of it: LVM, RAID, an encrypted one.
+    /// Another device is built on it: LVM, RAID or dm-crypt.
     Holder(String),
     /// The system swaps to it.
     Swap,
-    /// A loop device is over the file.
+    /// The file backs this loop device.
     Loop(PathBuf),
-    /// `/etc/fstab` mounts it there at boot, before anybody could say who may write it.
+    /// `/etc/fstab` mounts it there at boot, before the cluster decides which server may write it.
     Fstab(String),
     /// It is on the disk of the operating system, which is mounted there.
     SystemDisk(PathBuf),
@@ -28,9 +28,9 @@ impl fmt::Display for Occupant {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Mounted(at) => write!(f, "it is mounted at {}", at.display()),
-            Self::Holder(name) => write!(f, "{name} is made of it"),
-            Self::Swap => f.write_str("the system swaps to it"),
-            Self::Loop(device) => write!(f, "{} is over it", device.display()),
+            Self::Holder(name) => write!(f, "{name} is built on it"),
+            Self::Swap => f.write_str("it is active swap space"),
+            Self::Loop(device) => write!(f, "it backs {}", device.display()),
             Self::Fstab(at) => write!(f, "/etc/fstab mounts it at {at}"),
             Self::SystemDisk(at) => {
                 write!(f, "it is on the disk of the operating system, mounted at {}", at.display())
@@ -40,14 +40,14 @@ impl fmt::Display for Occupant {
 }
 
 impl Occupant {
-    /// Whether it is somebody who uses it now, and not a rule.
+    /// Whether it is in use now, as opposed to being forbidden by a rule.
     #[must_use]
     pub fn uses_it(&self) -> bool {
         !matches!(self, Self::Fstab(_) | Self::SystemDisk(_))
     }
 }
 
-/// Everybody who has a claim on what is there.
+/// Every reason why the device or file is not free.
 #[must_use]
 pub fn occupants(path: &Path) -> Vec<Occupant> {
     let Ok(found) = fs::metadata(path) else { return Vec::new() };
@@ -91,7 +91,7 @@ impl Device {
         Some(Self(rustix::fs::makedev(major.parse().ok()?, minor.parse().ok()?)))
     }
 
-    /// Where the kernel describes it.
+    /// Its directory in sysfs.
     fn place(self) -> Option<PathBuf> {
         let (major, minor) = (rustix::fs::major(self.0), rustix::fs::minor(self.0));
         fs::canonicalize(format!("/sys/dev/block/{major}:{minor}")).ok()
@@ -129,8 +129,8 @@ fn disks_below(place: &Path, depth: u8) -> Vec<PathBuf> {
     slaves.iter().flat_map(|slave| disks_below(slave, depth - 1)).collect()
 }
 
-/// Where devices that fulfil this are mounted. btrfs and others give file systems numbers of their own,
-/// so the name of the device counts too.
+/// The mount points of matching devices. btrfs and others use their own device numbers, so the source path is
+/// checked too.
 fn mounted(mounts: &str, which: impl Fn(Device) -> bool) -> impl Iterator<Item = PathBuf> {
     let lines = mounts.lines().filter_map(move |line| {
         let mut fields = line.split(' ');

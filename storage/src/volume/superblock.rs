@@ -1,4 +1,4 @@
-//! Whose a copy is, and what it knows of itself.
+//! A replica's superblock: its identity and state.
 
 use std::fmt;
 
@@ -10,66 +10,59 @@ use tasuki_core::{
 
 use super::layout::PEERS;
 
-/// Letters of a reason that are kept.
+/// The longest stored failure reason, in characters.
 const WHY: usize = 200;
 
-/// Whose a management area is.
+/// The replica that a management area belongs to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Owner {
-    /// The registry's lineage (R24).
+    /// The cluster ID (R24).
     pub lineage: Lineage,
-    /// Of which volume it is a copy.
     pub volume: VolumeName,
-    /// On which server.
     pub server: ServerName,
 }
 
 impl fmt::Display for Owner {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "volume {} on {} (lineage {})", self.volume, self.server, self.lineage)
+        write!(f, "volume {} on {} (cluster ID {})", self.volume, self.server, self.lineage)
     }
 }
 
-/// A peer that a dirty map is kept for.
+/// A peer's slot among the dirty maps.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeerPlace {
-    /// Who.
     pub server: ServerName,
-    /// Pages of an earlier holder of the place are not its own.
+    /// The slot's generation: pages with an earlier one are ignored.
     pub tenure: u32,
 }
 
-/// What stands in the superblock.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Superblock {
-    /// Whose it is.
     pub owner: Owner,
-    /// How the volume is divided.
     pub geometry: Geometry,
-    /// The newest epoch that this copy has heard of: older frames are refused (R31).
+    /// The highest epoch that this replica has seen: older frames are refused (R31).
     pub epoch: Epoch,
     /// `Inconsistent`, `Consistent`, `Failed` or `Diskless`.
     pub disk: DiskState,
-    /// Why its disk counts as failed, until an operator says that it is in order again.
+    /// Why its disk counts as failed, until an operator confirms that it is repaired.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failed: Option<String>,
-    /// The lineage of its data; empty for a copy that was never used.
+    /// The generations of its data; empty for a replica that was never used.
     pub history: History,
-    /// The copy is, or was when it was left, open for writing under this epoch: the activity log
-    /// counts. Set before the first write, and taken away only when the log is empty or its regions
-    /// are in the dirty maps.
+    /// The replica is, or was left, open for writing under this epoch, so the activity log applies. Set
+    /// before the first write, and cleared only when the log is empty or its regions are in the dirty maps.
     pub primary: Option<Epoch>,
-    /// Which place of the dirty maps is whose.
+    /// The peer of each dirty map slot.
     pub(super) peers: [Option<PeerPlace>; PEERS],
-    /// The tenures given out.
+    /// The last tenure assigned.
     pub(super) tenures: u32,
-    /// The maps are being written for other extents: until that has ended, everything is dirty.
+    /// The maps are being rewritten for another extent size: until that ends, everything is dirty.
     pub(super) maps_unsure: bool,
 }
 
 impl Superblock {
-    /// That of a copy that was never used: whole, as whatever was there before; its empty history says
-    /// that it is no copy of anything yet.
+    /// The superblock of an unused replica. Its existing data counts as consistent, and its empty history
+    /// shows that it belongs to no generation yet.
     #[must_use]
     pub fn new(owner: Owner, geometry: Geometry) -> Self {
         Self {
@@ -86,14 +79,14 @@ impl Superblock {
         }
     }
 
-    /// Its disk has failed, and the registry counts on it no more.
+    /// Marks the disk as failed.
     pub fn fail(&mut self, why: &str) {
         self.disk = DiskState::Failed;
         self.failed = Some(why.chars().take(WHY).collect());
     }
 
-    /// What is there counts for nothing any more, as on a disk that failed and is in order again: it is a
-    /// copy of nothing yet, and all of it is compared before it is used.
+    /// Discards the replica's state, for example after a disk repair. All of it is compared before it is
+    /// used.
     pub fn start_over(&mut self) {
         self.disk = DiskState::Inconsistent;
         self.failed = None;
@@ -101,7 +94,7 @@ impl Superblock {
         self.primary = None;
     }
 
-    /// The same, as two copies tell each other of it.
+    /// The state that replicas exchange.
     #[must_use]
     pub fn copy(&self) -> LocalCopy {
         LocalCopy {

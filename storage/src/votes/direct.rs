@@ -1,5 +1,5 @@
-//! Reading and writing past the cache: another server's write must be seen, and the own one must be
-//! on the disk when it counts (R18).
+//! Direct I/O on a voting file: reads must see other servers' writes, and writes must be durable when they
+//! return (R18).
 
 use std::{
     fs::{File, FileType, OpenOptions},
@@ -16,7 +16,8 @@ use super::{error::VoteError, layout::BLOCK};
 #[derive(Debug)]
 pub struct Direct {
     file: File,
-    /// The file system takes no direct I/O: written through, and dropped from the cache instead.
+    /// The file system does not support direct I/O: writes are synchronous, and the cache is dropped before
+    /// each read.
     cached: bool,
 }
 
@@ -24,11 +25,11 @@ impl Direct {
     /// Opens it for reading and writing.
     ///
     /// # Errors
-    /// When it cannot be opened, or is a folder, for example.
+    /// When it cannot be opened, or is neither a file nor a block device.
     pub fn open(path: &Path) -> Result<Self, VoteError> {
         let io = |what, source| VoteError::Io { what, path: path.to_owned(), source };
         let is_disk = |kind: FileType| kind.is_file() || kind.is_block_device();
-        // Opening some devices does something already: a watchdog is armed by it.
+        // Check the type first: opening some devices has side effects, such as arming a watchdog.
         if !is_disk(path.metadata().map_err(|error| io("open", error))?.file_type()) {
             return Err(VoteError::NoFile(path.to_owned()));
         }
@@ -40,42 +41,42 @@ impl Direct {
             Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
                 tracing::warn!(
                     file = %path.display(),
-                    "the file system takes no direct I/O: what this server reads may come from its cache"
+                    "the file system does not support direct I/O: reads may come from this server's cache"
                 );
                 (with(flags(OFlags::DSYNC)).map_err(|error| io("open", error))?, true)
             }
             Err(error) => return Err(io("open", error)),
         };
-        if !is_disk(file.metadata().map_err(|error| io("look at", error))?.file_type()) {
+        if !is_disk(file.metadata().map_err(|error| io("stat", error))?.file_type()) {
             return Err(VoteError::NoFile(path.to_owned()));
         }
         Ok(Self { file, cached })
     }
 
-    /// Bytes.
+    /// The size in bytes.
     ///
     /// # Errors
-    /// When the system refuses.
+    /// When the system call fails.
     pub fn size(&self) -> io::Result<u64> {
         use std::io::{Seek as _, SeekFrom};
         (&self.file).seek(SeekFrom::End(0))
     }
 
-    /// The device that it is, or lies on.
+    /// The major and minor number of the device, or of the file's device.
     ///
     /// # Errors
-    /// When the system refuses.
+    /// When the system call fails.
     pub fn device(&self) -> io::Result<(u32, u32)> {
         let found = self.file.metadata()?;
         let device = if found.file_type().is_block_device() { found.rdev() } else { found.dev() };
         Ok((rustix::fs::major(device), rustix::fs::minor(device)))
     }
 
-    /// Whether the path still leads here: a file that was deleted can be read by whoever has it open,
-    /// and by nobody else.
+    /// Whether `path` still names this file. A deleted file stays readable here, but other servers cannot see
+    /// it.
     ///
     /// # Errors
-    /// When the system refuses, or nothing is there.
+    /// When the path does not exist, or a system call fails.
     pub fn is_at(&self, path: &Path) -> io::Result<bool> {
         let (open, there) = (self.file.metadata()?, std::fs::metadata(path)?);
         Ok(if open.file_type().is_block_device() {
@@ -115,7 +116,7 @@ impl Direct {
     }
 }
 
-/// Whether it lies on a mirror whose halves can differ, and on which (R18).
+/// The mirrored device that it is on, if any. The halves of a mirror can differ (R18).
 #[must_use]
 pub fn mirrored(direct: &Direct) -> Option<String> {
     let (major, minor) = direct.device().ok()?;

@@ -1,5 +1,4 @@
-//! One voting file, opened by one server. Everything here blocks; [`super::Worker`] gives each file a
-//! thread of its own.
+//! Operations on one voting file. All of them block; [`super::Worker`] gives each file its own thread.
 
 use std::{collections::BTreeMap, fs, io::Read as _, path::Path, path::PathBuf};
 
@@ -14,10 +13,10 @@ use super::{
     sealed::{Found, Kind, open, seal},
 };
 
-/// What a file is, before it is used.
+/// The state of a file before it is used.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Examined {
-    /// Not there; its folder is.
+    /// It does not exist, but its directory does.
     Absent,
     /// Zeros throughout.
     Blank,
@@ -30,35 +29,35 @@ pub enum Examined {
 /// What may be overwritten by [`create`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Overwrite {
-    /// Only what is blank, or not there.
+    /// Only a blank or missing file.
     Blank,
-    /// Also a voting file of the same registry, or one that was taken out: what stood there is gone.
+    /// Also a retired voting file, or one with the same cluster ID. Its content is lost.
     Own,
     /// Anything at all.
     Anything,
 }
 
-/// Whom a voting file is made for.
+/// The cluster that a voting file belongs to.
 #[derive(Clone, Debug)]
 pub struct Owner {
-    /// The registry.
+    /// The cluster ID.
     pub lineage: Lineage,
-    /// The cluster's name, for people.
+    /// The cluster's name, for messages.
     pub cluster: String,
 }
 
-/// Looks at a file without changing it.
+/// Inspects a file without changing it.
 ///
 /// # Errors
-/// When it cannot be read, is too small, or damaged.
+/// When it cannot be read, is too small, or is damaged.
 pub fn examine(path: &Path) -> Result<Examined, VoteError> {
     match path.symlink_metadata() {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
             let folder = path.parent().unwrap_or_else(|| Path::new("/"));
-            fs::read_dir(folder).map_err(|source| io_error("open the folder of", path, source))?;
+            fs::read_dir(folder).map_err(|source| io_error("open the directory of", path, source))?;
             return Ok(Examined::Absent);
         }
-        Err(source) => return Err(io_error("look at", path, source)),
+        Err(source) => return Err(io_error("stat", path, source)),
         Ok(_) => {}
     }
     let disk = sized(path)?;
@@ -71,11 +70,10 @@ pub fn examine(path: &Path) -> Result<Examined, VoteError> {
     }
 }
 
-/// Makes a voting file: all blocks blank, under a new name.
+/// Initialises a voting file, with blank blocks and a new id.
 ///
 /// # Errors
-/// When something stands there that may not be overwritten, on a mirrored volume, or when it is too
-/// small.
+/// When its content may not be overwritten, it is on a mirrored volume, or it is too small.
 pub fn create(path: &Path, owner: &Owner, now: WallTime, overwrite: Overwrite) -> Result<Header, VoteError> {
     match examine(path) {
         Ok(Examined::Absent) => {
@@ -86,7 +84,7 @@ pub fn create(path: &Path, owner: &Owner, now: WallTime, overwrite: Overwrite) -
             wrote.map_err(|source| io_error("fill", path, source))?;
             let folder = fs::File::open(path.parent().unwrap_or_else(|| Path::new("/")));
             let synced = folder.and_then(|folder| folder.sync_all());
-            synced.map_err(|source| io_error("sync the folder of", path, source))?;
+            synced.map_err(|source| io_error("sync the directory of", path, source))?;
         }
         Ok(Examined::Blank) => {}
         _ if overwrite == Overwrite::Anything => {}
@@ -111,17 +109,17 @@ pub fn create(path: &Path, owner: &Owner, now: WallTime, overwrite: Overwrite) -
         created: now,
         retired: false,
     };
-    // The header comes last: a file that is half made is none.
+    // Write the header last, so that a half-initialised file is not valid.
     let blank = vec![0; usize::try_from(BLOCKS).unwrap_or_default() * BLOCK];
     disk.write(0, &blank).map_err(|source| io_error("write", path, source))?;
     put_header(&disk, path, &header)?;
     Ok(header)
 }
 
-/// Takes a voting file out of use: whoever still has it open is told so.
+/// Retires a voting file. Servers that still have it open get an error.
 ///
 /// # Errors
-/// When it is not this registry's, or cannot be written.
+/// When it has another cluster ID, or cannot be written.
 pub fn retire(path: &Path, lineage: &Lineage) -> Result<(), VoteError> {
     let disk = sized(path)?;
     let mut found = header(path, &read(&disk, path, 0, 1)?)?;
@@ -143,13 +141,13 @@ pub struct VotingFile {
     parts: BTreeMap<u32, u64>,
     beat_seq: u64,
     part_seq: u64,
-    /// The highest slot in which a beat was found: those above are looked at now and then only.
+    /// The highest slot with a heartbeat; higher slots are read only occasionally.
     reach: u32,
 }
 
 /// Slots that are always read: those of a cluster's first stores.
 const FIRST_SLOTS: u32 = 8;
-/// Exchanges from one look at all slots to the next.
+/// All slots are read once in this many exchanges.
 const ALL_SLOTS: u64 = 32;
 
 impl VotingFile {
@@ -184,17 +182,16 @@ impl VotingFile {
         Ok(file)
     }
 
-    /// Its header.
     #[must_use]
     pub fn header(&self) -> &Header {
         &self.header
     }
 
-    /// Writes the own beat, and reads all others'. Torn, unreadable and stale ones are left out: the
-    /// next one comes soon.
+    /// Writes this server's heartbeat and reads the others'. Torn, unreadable and stale ones are skipped: the
+    /// next follows soon.
     ///
     /// # Errors
-    /// When the disk fails, or the file is another one by now.
+    /// When the disk fails, or the file has been replaced.
     pub fn exchange<B: Serialize + DeserializeOwned>(&mut self, own: &B) -> Result<Vec<(u32, B)>, VoteError> {
         self.is_current()?;
         let payload = serde_json::to_vec(own).unwrap_or_default();
@@ -223,10 +220,10 @@ impl VotingFile {
         Ok(others)
     }
 
-    /// Reads all beats, and writes nothing. Torn and unreadable ones are left out.
+    /// Reads all heartbeats without writing. Torn and unreadable ones are skipped.
     ///
     /// # Errors
-    /// When the disk fails, or the file is another one by now.
+    /// When the disk fails, or the file has been replaced.
     pub fn peek<B: DeserializeOwned>(&self) -> Result<(Header, Vec<(u32, B)>), VoteError> {
         self.is_current()?;
         let blocks = read(&self.disk, &self.path, beat(1), usize::try_from(SLOTS).unwrap_or_default())?;
@@ -241,10 +238,11 @@ impl VotingFile {
         Ok((self.header.clone(), beats))
     }
 
-    /// Writes the own part of the register if there is one to write, then reads all.
+    /// Writes this server's register block, if given, and then reads all of them.
     ///
     /// # Errors
-    /// When the disk fails, or what was there before cannot be read: then nothing is known.
+    /// When the disk fails, or a block that was written before cannot be read: the register's value is then
+    /// unknown.
     pub fn register<V: Serialize + DeserializeOwned>(
         &mut self,
         own: Option<&Block<V>>,
@@ -278,8 +276,8 @@ impl VotingFile {
             }
             let known = self.parts.get(&slot).copied().unwrap_or(0);
             let seq = newest.as_ref().map_or(0, |(seq, _)| *seq);
-            // A torn block is a write that nobody relied on, as long as the one before stands beside
-            // it: the very first write has nothing before it.
+            // A torn block is an unacknowledged write, provided that the previous block is intact or it was
+            // the first write.
             if newest.is_none() && (torn == 2 || torn == 1 && blank == 0) {
                 return Err(self.damaged(format!("both blocks of slot {slot} are unreadable")));
             }
@@ -296,7 +294,7 @@ impl VotingFile {
         Ok(parts)
     }
 
-    /// A block of this file; what an earlier life of the file left is blank.
+    /// Decodes a block; one from an earlier initialisation of the file counts as blank.
     fn opened(&self, kind: Kind, slot: u32, block: &[u8]) -> Result<Found, VoteError> {
         match open(kind, slot, block) {
             Found::Whole { file, .. } if file != self.header.id => Ok(Found::Blank),
@@ -375,7 +373,7 @@ fn put_header(disk: &Direct, path: &Path, header: &Header) -> Result<(), VoteErr
 fn new_id(path: &Path) -> Result<FileId, VoteError> {
     let mut id = [0; 16];
     let random = fs::File::open("/dev/urandom").and_then(|mut random| random.read_exact(&mut id));
-    random.map_err(|source| io_error("find a name for", path, source))?;
+    random.map_err(|source| io_error("generate an id for", path, source))?;
     Ok(FileId(id))
 }
 

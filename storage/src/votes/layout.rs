@@ -1,4 +1,4 @@
-//! Where what stands in a voting file, and its header.
+//! The on-disk layout of a voting file, and its header.
 
 use std::fmt;
 
@@ -7,36 +7,35 @@ use tasuki_core::{ids::Lineage, time::WallTime};
 
 use super::paxos::SLOTS;
 
-/// Bytes of a block: what disks write at once, or a multiple of it.
+/// Bytes of a block: a multiple of the sector size.
 pub const BLOCK: usize = 4096;
 /// The format that this program writes.
 pub const FORMAT: u16 = 1;
-/// Blocks: the header, a beat for each slot, and two for each slot's part of the register.
+/// The number of blocks: the header, and for each slot one heartbeat block and two register blocks.
 pub const BLOCKS: u64 = 1 + 3 * SLOTS as u64;
-/// Bytes of a voting file at least.
+/// The minimum size of a voting file, in bytes.
 pub const LEAST: u64 = 1 << 20;
 
-/// The block of a slot's beat. Slots count from 1.
+/// A slot's heartbeat block. Slots count from 1.
 #[must_use]
 pub fn beat(slot: u32) -> u64 {
     u64::from(slot)
 }
 
-/// The blocks of a slot's part of the register; written in turn, so that the one before survives a
-/// torn write.
+/// A slot's register blocks. They alternate, so that the previous version survives a torn write.
 #[must_use]
 pub fn register(slot: u32, copy: u64) -> u64 {
     1 + u64::from(SLOTS) + 2 * u64::from(slot - 1) + copy % 2
 }
 
-/// The slot of a store: Raft ids are given out once, so no two living stores share one as long as
-/// fewer than sixty-four later ones have been given out.
+/// The slot of a Raft id. Ids are never reused, so two live stores share a slot only if their ids differ by a
+/// multiple of 64.
 #[must_use]
 pub fn slot_of(raft_id: u64) -> u32 {
     u32::try_from(raft_id.saturating_sub(1) % u64::from(SLOTS)).unwrap_or_default() + 1
 }
 
-/// Names a voting file since it was last initialised: blocks from before are not its own.
+/// Identifies one initialisation of a voting file, so that older blocks are ignored.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub struct FileId(pub [u8; 16]);
@@ -66,11 +65,11 @@ impl TryFrom<String> for FileId {
         let mut id = [0; 16];
         let digits = text.as_bytes();
         if digits.len() != 32 {
-            return Err(format!("`{text}` is no file id"));
+            return Err(format!("`{text}` is not a file id"));
         }
         for (byte, pair) in id.iter_mut().zip(digits.chunks(2)) {
             let pair = std::str::from_utf8(pair).unwrap_or_default();
-            *byte = u8::from_str_radix(pair, 16).map_err(|_| format!("`{text}` is no file id"))?;
+            *byte = u8::from_str_radix(pair, 16).map_err(|_| format!("`{text}` is not a file id"))?;
         }
         Ok(Self(id))
     }
@@ -79,17 +78,16 @@ impl TryFrom<String> for FileId {
 /// The first block.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Header {
-    /// Of which registry: another's is refused (R24).
+    /// The cluster ID; a file with another one is refused (R24).
     pub lineage: Lineage,
-    /// Of which cluster, for people.
+    /// The cluster's name, for messages.
     pub cluster: String,
-    /// Its name.
     pub id: FileId,
-    /// Blocks for so many servers.
+    /// The number of server slots.
     pub slots: u32,
     /// When it was initialised.
     pub created: WallTime,
-    /// It was taken out of the configuration: it may be initialised again, by any cluster.
+    /// It was removed from the configuration: any cluster may initialise it again.
     #[serde(default)]
     pub retired: bool,
 }

@@ -1,15 +1,15 @@
-//! Voting files: blocks on storage that the servers share, for disk beats and for the tie-break
-//! record (R14, R17, R18).
+//! Voting files (quorum disks): blocks on shared storage, for disk heartbeats and the tie-break record (R14,
+//! R17, R18).
 //!
 //! ```text
-//! block 0          header: whose, its name, when it was made
-//! blocks 1..=64    a beat for each slot
-//! blocks 65..=192  two for each slot: its part of the register, written in turn
+//! block 0          header: cluster, file id, time of creation
+//! blocks 1..=64    one heartbeat for each slot
+//! blocks 65..=192  two for each slot: its register block, written alternately
 //! ```
 //!
-//! A block is 4096 bytes and sealed ([`sealed`]). Each server writes the blocks of its own slot only,
-//! past the cache, one operation at a time a file ([`worker`]). The tie-break record is decided over
-//! a majority of the files ([`paxos`], [`register`]); a single file is its own majority.
+//! A block has 4096 bytes and a checksum ([`sealed`]). Each server writes only its own slot, with direct I/O
+//! and one operation at a time per file ([`worker`]). The tie-break record is decided by a majority of the
+//! files ([`paxos`], [`register`]); a single file is its own majority.
 
 pub mod direct;
 pub mod error;

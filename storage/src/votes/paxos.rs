@@ -1,60 +1,57 @@
-//! The register in the voting files, as Disk Paxos (Gafni and Lamport): no server talks to another,
-//! each writes its own block in every file and reads the others' (R14, R18).
+//! A compare-and-swap register on voting files, using Disk Paxos (Gafni and Lamport). Servers do not talk to
+//! each other: each writes its own block in every file, and reads the others' (R14, R18).
 //!
-//! A register is a row of decisions, one for each *version*. For the next version each proposer runs
+//! The register is a sequence of decisions, one for each *version*. For the next version a proposer runs
 //!
 //! ```text
-//! look     read all blocks; a majority of the files answers: the newest decided version, and
-//!          whether somebody has already put something forward for the next one
-//! prepare  write the own block with a higher ballot, read all others; anybody higher: begin again
-//! accept   write the own block with the value (the one put forward with the highest ballot that was
-//!          read, else the own), read all others; anybody higher: begin again
-//! tell     write the own block with the decided value, for readers
+//! look     read all blocks: find the newest decided version, and any value accepted for the next
+//! prepare  write its block with a higher ballot, read all others; restart if one is higher
+//! accept   write its block with the value (the accepted one with the highest ballot, or else its
+//!          own), read all others; restart if one is higher
+//! tell     write its block with the decided value, for readers
 //! ```
 //!
-//! each over a majority of the files. A value that a crashed proposer left half-way is finished by
-//! whoever comes next, reader or proposer. What was decided stays: a block names the last decided
-//! version, and speaks of the next one only.
+//! each on a majority of the files. The next reader or proposer completes a value that a crashed proposer
+//! left half-way. Decisions are permanent: a block holds the last decided version, and votes only on the
+//! next.
 //!
-//! [`Round`] is one operation as a machine: no I/O, no clock, no randomness.
+//! [`Round`] is one operation as a state machine, without I/O, clock or randomness.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-/// Blocks in a voting file: as many servers may take part.
+/// The number of server slots in a voting file.
 pub const SLOTS: u32 = 64;
 
-/// A value that was put forward. The nonce tells equal values of two proposers apart.
+/// A proposed value. The nonce distinguishes proposals of equal values.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Proposal<V> {
-    /// Whose: the slot of the proposer.
+    /// The proposer's slot.
     pub by: u32,
     /// Any number that the proposer has not used before.
     pub nonce: u64,
-    /// What.
     pub value: V,
 }
 
-/// What was decided.
+/// A decided value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Decided<V> {
-    /// The how-manieth decision, from 1.
+    /// Counts from 1.
     pub version: u64,
-    /// What.
     pub proposal: Proposal<V>,
 }
 
-/// One server's block in one file: what it knows to be decided, and its part in the next version.
+/// One server's block in one file: the last decision that it knows, and its Paxos state for the next version.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Block<V> {
     /// The newest decided version that it knows.
     pub decided: Option<Decided<V>>,
-    /// The ballot it takes part in, for the version after `decided`; 0 for none.
+    /// Its ballot for the version after `decided`; 0 for none.
     pub ballot: u64,
-    /// The ballot in which it put `value` forward; 0 for never.
+    /// The ballot in which it accepted `value`; 0 for none.
     pub accepted: u64,
-    /// What it put forward.
+    /// The accepted value.
     pub value: Option<Proposal<V>>,
 }
 
@@ -76,66 +73,47 @@ impl<V> Block<V> {
     }
 }
 
-/// All blocks of one file, by slot. Never written ones are left out.
+/// All blocks of one file, by slot. Unwritten ones are omitted.
 pub type Blocks<V> = BTreeMap<u32, Block<V>>;
 
-/// What an operation wants.
+/// An operation on the register.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Task<V> {
-    /// The value.
     Read,
-    /// `to` in the place of `from`.
+    /// Compare and swap.
     Swap {
-        /// What is expected to be there.
         from: Option<V>,
-        /// What shall be there.
         to: V,
         /// See [`Proposal::nonce`].
         nonce: u64,
     },
 }
 
-/// What the driver should do.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action<V> {
-    /// On this file: write the own block if there is one to write, durably; then read all blocks.
+    /// On this file, durably write this server's block if one is given, and then read all blocks.
     Access {
-        /// Which file.
         file: usize,
-        /// Names the step, for the answer.
+        /// Identifies the step in the reply.
         step: u64,
-        /// The own block.
         write: Option<Block<V>>,
     },
-    /// Somebody else is at it: wait a random little time, longer for a higher attempt, then say
+    /// Another proposer has a higher ballot: back off for a random time that grows with `attempt`, then send
     /// [`Event::Again`].
     Wait {
-        /// The how-manieth time, from 1.
+        /// Counts from 1.
         attempt: u32,
     },
     /// The operation is over.
     Done(Outcome<V>),
 }
 
-/// What happened.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event<V> {
     /// A file was written and read.
-    Answered {
-        /// Which file.
-        file: usize,
-        /// Which step.
-        step: u64,
-        /// What was read.
-        blocks: Blocks<V>,
-    },
-    /// It was not, or that is not known.
-    Failed {
-        /// Which file.
-        file: usize,
-        /// Which step.
-        step: u64,
-    },
+    Answered { file: usize, step: u64, blocks: Blocks<V> },
+    /// The access failed, or its outcome is unknown.
+    Failed { file: usize, step: u64 },
     /// The wait is over.
     Again,
 }
@@ -143,14 +121,14 @@ pub enum Event<V> {
 /// How an operation ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome<V> {
-    /// Read, or not swapped because this was there instead.
+    /// The value that was read, or that made the swap fail.
     Is(Option<Decided<V>>),
     /// Swapped: this version is the proposer's.
     Swapped(Decided<V>),
-    /// The own value was put forward, and a later version is decided already: whether it was there in
-    /// between is not known. Read it.
+    /// The outcome is unknown: the value was proposed, and a later version is already decided. Read the
+    /// register.
     Unclear,
-    /// No majority of the files answered. After a swap nothing is known: read it.
+    /// No majority of the files responded. After a swap the outcome is unknown: read the register.
     NoMajority,
 }
 
@@ -176,7 +154,7 @@ pub struct Round<V> {
     step: u64,
     attempt: u32,
     highest: u64,
-    /// The version for which the own value was put forward, until that version's outcome is known.
+    /// The version for which this server's value was proposed, until its outcome is known.
     hopes: Option<u64>,
     answers: BTreeMap<usize, Blocks<V>>,
     failed: BTreeSet<usize>,
@@ -202,7 +180,6 @@ impl<V: Clone + PartialEq> Round<V> {
         }
     }
 
-    /// The first actions.
     pub fn start(&mut self) -> Vec<Action<V>> {
         if self.files == 0 {
             return self.done(Outcome::NoMajority);
@@ -210,7 +187,6 @@ impl<V: Clone + PartialEq> Round<V> {
         self.enter(Phase::Look)
     }
 
-    /// The next actions.
     pub fn on(&mut self, event: Event<V>) -> Vec<Action<V>> {
         match event {
             Event::Again if self.phase == Phase::Waiting => self.enter(Phase::Look),
@@ -260,14 +236,14 @@ impl<V: Clone + PartialEq> Round<V> {
         self.settle()
     }
 
-    /// Goes on when a majority has answered, or cannot any more.
+    /// Advances once a majority has responded, or no longer can.
     fn settle(&mut self) -> Vec<Action<V>> {
         let hopeless = self.files - self.failed.len() < self.need;
         if self.answers.len() < self.need && !hopeless {
             return Vec::new();
         }
         match self.phase {
-            // What was decided is decided, whether or not it could be told.
+            // The decision stands even if publishing it failed.
             Phase::Tell => self.told(),
             _ if hopeless => self.done(Outcome::NoMajority),
             Phase::Look => self.looked(),
@@ -283,7 +259,7 @@ impl<V: Clone + PartialEq> Round<V> {
     }
 
     fn looked(&mut self) -> Vec<Action<V>> {
-        // A block that reached only some of the files before a crash: the newest one counts.
+        // A crash may have left our block on only some files: the newest counts.
         for block in self.answers.values().filter_map(|blocks| blocks.get(&self.slot)) {
             if block.age() > self.own.age() {
                 self.own = block.clone();
@@ -306,7 +282,7 @@ impl<V: Clone + PartialEq> Round<V> {
             return self.done(Outcome::Unclear);
         }
         if self.hopes == Some(version - 1) {
-            self.hopes = None; // that version is somebody else's
+            self.hopes = None; // another proposer won that version
         }
         if !pending && self.wish().is_none() {
             return self.done(Outcome::Is(decided));
@@ -327,7 +303,7 @@ impl<V: Clone + PartialEq> Round<V> {
             .max_by_key(|block| block.accepted)
             .and_then(|block| block.value.clone());
         let Some(value) = put_forward.or_else(|| self.wish()) else {
-            // What was pending reached no majority, and nothing of it was found now.
+            // The pending value reached no majority, and was not found now.
             return self.done(Outcome::Is(self.own.decided.clone()));
         };
         if self.is_mine(&value) {
@@ -343,7 +319,7 @@ impl<V: Clone + PartialEq> Round<V> {
         match &self.task {
             Task::Read => self.done(Outcome::Is(Some(decided))),
             Task::Swap { .. } if self.is_mine(&decided.proposal) => self.done(Outcome::Swapped(decided)),
-            // Somebody else's was finished; now see whether the own one still fits.
+            // Another proposer's value was completed; now retry our own.
             Task::Swap { .. } => self.enter(Phase::Look),
         }
     }
@@ -353,7 +329,7 @@ impl<V: Clone + PartialEq> Round<V> {
             if proposal.by == self.slot && proposal.nonce == *nonce && proposal.value == *to)
     }
 
-    /// The own proposal, if what is decided is what it wants to replace.
+    /// This server's proposal, if the decided value is the one that it expects.
     fn wish(&self) -> Option<Proposal<V>> {
         let Task::Swap { from, to, nonce } = &self.task else { return None };
         let now = self.own.decided.as_ref().map(|decided| &decided.proposal.value);

@@ -1,8 +1,8 @@
-//! The tie-break record in the voting files: [`super::paxos`] driven over them.
+//! Stores the tie-break record in the voting files, by driving [`super::paxos`] over them.
 //!
-//! What is decided names the files that the register lives in, its *home*. Moving it to other files
-//! is a decision in the old home; whoever still begins there is sent on. So there is one register at
-//! every moment, whatever a server's configuration says.
+//! The decided value lists the files that hold the register, its *home*. A move to other files is a decision
+//! in the old home, which then redirects readers. There is therefore exactly one register at any time,
+//! whatever a server's configuration says.
 
 use std::{
     collections::BTreeMap,
@@ -22,38 +22,37 @@ use super::{
     worker::Worker,
 };
 
-/// A register that was moved is looked for in so many places.
+/// The most redirects or retries in one operation.
 const HOPS: usize = 8;
 
-/// What is decided in the voting files.
+/// The register's value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Kept {
-    /// The files that the register lives in, in order of their names.
+    /// The files that hold the register, sorted by path.
     pub home: Vec<PathBuf>,
-    /// The record; none was made yet otherwise.
+    /// `None` until a record is created.
     pub record: Option<Record>,
 }
 
-/// Why nothing is known of the register.
+/// Why the register's value is unknown.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RegisterFailure {
     /// No majority of the files answers.
     #[error("{0}")]
     NoMajority(String),
-    /// They answer, and are not what they should be.
+    /// The files respond, but are invalid.
     #[error("{0}")]
     Unusable(String),
-    /// Others changed it meanwhile, and what became of the own value is not known.
-    #[error("others changed the record meanwhile")]
+    /// It was changed concurrently, and the outcome of this swap is unknown.
+    #[error("the record was changed concurrently")]
     Unclear,
 }
 
-/// What became of a swap.
+/// The result of a compare-and-swap.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Swapped {
-    /// It is there.
     Done,
-    /// Something else was there.
+    /// The register held this other value.
     Other(Option<Record>),
 }
 
@@ -68,17 +67,17 @@ pub struct Files {
 }
 
 impl Files {
-    /// For the server of one slot. A single operation on a file may take `within`.
+    /// For the server of one slot. `within` is the timeout of one operation on a file.
     #[must_use]
     pub fn new(lineage: Lineage, slot: u32, within: Duration) -> Self {
         let (workers, turn) = (Mutex::default(), tokio::sync::Mutex::default());
         Self { lineage, slot, within, workers, turn }
     }
 
-    /// The file's thread, started if need be.
+    /// The file's thread, which is started on first use.
     ///
     /// # Errors
-    /// When the system gives no thread.
+    /// When the thread cannot be started.
     pub fn worker(&self, path: &Path) -> Result<Arc<Worker>, VoteError> {
         let mut workers = self.workers.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(worker) = workers.get(path) {
@@ -89,8 +88,8 @@ impl Files {
         Ok(worker)
     }
 
-    /// Lets go of a file. An operation that does not return is waited for by its thread, and a file
-    /// that is used again before then starts with reading back.
+    /// Closes a file, unless an operation on it is hung. Its worker is then kept, so that the file is read
+    /// back before its next use.
     pub fn forget(&self, path: &Path) {
         let mut workers = self.workers.lock().unwrap_or_else(PoisonError::into_inner);
         if workers.get(path).is_some_and(|worker| worker.stuck().is_none()) {
@@ -98,32 +97,32 @@ impl Files {
         }
     }
 
-    /// For which registry, and as whom.
+    /// The cluster ID and this server's slot.
     #[must_use]
     pub fn whose(&self) -> (&Lineage, u32) {
         (&self.lineage, self.slot)
     }
 
-    /// How long one operation may take.
+    /// The timeout of one operation.
     #[must_use]
     pub fn within(&self) -> Duration {
         self.within
     }
 
-    /// The record, wherever it was moved to.
+    /// Reads the record, following redirects.
     ///
     /// # Errors
-    /// When no majority of the files answers.
+    /// When no majority of the files responds.
     pub async fn read(&self, files: &[PathBuf]) -> Result<Option<Record>, RegisterFailure> {
         let _turn = self.turn.lock().await;
         let (_, found) = self.find(files).await?;
         Ok(found.and_then(|decided| decided.proposal.value.record))
     }
 
-    /// Puts `to` in the place of `from`.
+    /// Compares the record with `from`, and swaps in `to`.
     ///
     /// # Errors
-    /// When no majority of the files answers, or it is not known what became of it: read it.
+    /// When no majority of the files responds, or the outcome is unknown: read the record to find out.
     pub async fn swap(
         &self,
         files: &[PathBuf],
@@ -171,7 +170,7 @@ impl Files {
         Err(RegisterFailure::Unclear)
     }
 
-    /// Where the register is, and what is decided there.
+    /// Finds the register's home and its value.
     async fn find(
         &self,
         files: &[PathBuf],
@@ -189,7 +188,7 @@ impl Files {
             if next == home {
                 return Ok((home, Some(decided)));
             }
-            // Whoever moved it may have fallen before the new files knew of it.
+            // The server that moved it may have crashed before it wrote the new files.
             let known = match self.run(&next, Task::Read).await? {
                 Outcome::Is(Some(there)) => there.version >= decided.version,
                 _ => false,
@@ -215,7 +214,7 @@ impl Files {
         }
     }
 
-    /// Tells files what is decided elsewhere.
+    /// Copies a decision from the old home to at least `need` of these files.
     async fn adopt(
         &self,
         files: &[PathBuf],
@@ -286,7 +285,7 @@ impl Files {
     }
 }
 
-/// Unusable when a file says so: waiting for the others does not make it right.
+/// `Unusable` if every error says that its file is invalid, so that retrying will not help.
 fn failure<'a>(errors: impl Iterator<Item = &'a VoteError>) -> RegisterFailure {
     let errors: Vec<&VoteError> = errors.collect();
     let text: Vec<String> = errors.iter().map(ToString::to_string).collect();
@@ -305,7 +304,7 @@ fn sorted(files: &[PathBuf]) -> Vec<PathBuf> {
     files
 }
 
-/// Not for secrets: names proposals, and keeps two proposers from waiting in step.
+/// Not cryptographic: for nonces and back-off jitter.
 fn random() -> u64 {
     std::collections::hash_map::RandomState::new().build_hasher().finish()
 }

@@ -1,8 +1,8 @@
-//! One block of a voting file: 4096 bytes with a seal, so that a torn, foreign or stale one is
-//! recognised.
+//! One block of a voting file: 4096 bytes with a header and checksum, so that a torn, foreign or stale block
+//! is detected.
 //!
 //! ```text
-//!  0  magic      "TASUKIVB"      32  sequence  u64, grows with each writing of this block
+//!  0  magic      "TASUKIVB"      32  sequence  u64, grows with each write of this block
 //!  8  format     u16             40  length    u32, of the payload
 //! 10  kind       u16             44  checksum  u32, CRC-32 over everything else
 //! 12  slot       u32             48  payload   JSON
@@ -20,12 +20,11 @@ const HEAD: usize = 48;
 /// The longest payload of a block.
 pub const PAYLOAD: usize = BLOCK - HEAD;
 
-/// What a block is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// The first block of the file.
     Header,
-    /// A server's disk beat.
+    /// A server's disk heartbeat.
     Beat,
     /// A server's part of the register.
     Register,
@@ -41,18 +40,16 @@ impl Kind {
     }
 }
 
-/// What was found where a block should be.
+/// The result of decoding a block.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Found {
     /// Zeros: never written.
     Blank,
-    /// As it was written.
+    /// Intact.
     Whole {
-        /// Of which file.
         file: FileId,
-        /// Which writing.
+        /// Increases with each write.
         seq: u64,
-        /// Its content.
         payload: Vec<u8>,
     },
     /// Written half-way, or damaged later.
@@ -63,7 +60,7 @@ pub enum Found {
     Strange,
 }
 
-/// Makes a block.
+/// Encodes a block.
 ///
 /// # Errors
 /// When the payload does not fit.
@@ -85,7 +82,7 @@ pub fn seal(kind: Kind, file: FileId, slot: u32, seq: u64, payload: &[u8]) -> Re
     Ok(block)
 }
 
-/// Looks at a block.
+/// Decodes a block of the expected kind and slot.
 #[must_use]
 pub fn open(kind: Kind, slot: u32, block: &[u8]) -> Found {
     if block.iter().all(|byte| *byte == 0) {

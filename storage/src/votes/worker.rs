@@ -1,5 +1,5 @@
-//! A thread for each voting file: one operation at a time, and after one that does not return in
-//! time nothing more until it has, and the file was read back (R18).
+//! One thread for each voting file, running one operation at a time. After a timeout nothing more runs until
+//! that operation has returned and the file has been read back (R18).
 
 use std::{
     path::{Path, PathBuf},
@@ -19,14 +19,14 @@ struct Job {
     work: Work,
 }
 
-/// What is under way.
+/// The operation in progress.
 #[derive(Clone, Copy)]
 struct Running {
     since: Instant,
     deadline: Instant,
 }
 
-/// One voting file with its thread. Ends with the last handle, as soon as the disk lets it.
+/// One voting file with its thread, which ends once the last handle is dropped and its I/O has returned.
 pub struct Worker {
     path: PathBuf,
     jobs: mpsc::Sender<Job>,
@@ -37,7 +37,7 @@ impl Worker {
     /// Starts the thread.
     ///
     /// # Errors
-    /// When the system gives no thread.
+    /// When the thread cannot be started.
     pub fn start(path: &Path) -> Result<Self, VoteError> {
         let (jobs, queue) = mpsc::channel::<Job>();
         let running: Arc<Mutex<Option<Running>>> = Arc::default();
@@ -47,14 +47,14 @@ impl Worker {
             let mut file = None;
             for job in queue {
                 let since = Instant::now();
-                // Nobody waits any more: what was not begun does not happen.
+                // The caller has timed out, so the operation must not start.
                 if since > job.deadline {
                     continue;
                 }
                 set(Some(Running { since, deadline: job.deadline }));
                 (job.work)(&mut file);
                 if Instant::now() > job.deadline {
-                    file = None; // opening it again reads back what has become of it
+                    file = None; // reopening reads back its outcome
                 }
                 set(None);
             }
@@ -65,24 +65,23 @@ impl Worker {
         }
     }
 
-    /// The file.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Since when an operation does not return, if one should have.
+    /// The age of the current operation, if it is past its deadline.
     #[must_use]
     pub fn stuck(&self) -> Option<Duration> {
         let running = (*self.running.lock().unwrap_or_else(PoisonError::into_inner))?;
         (Instant::now() > running.deadline).then(|| running.since.elapsed())
     }
 
-    /// Does one operation on the open file, which is opened first if it is not.
+    /// Runs one operation, opening the file first if necessary.
     ///
     /// # Errors
-    /// When the file fails, is not what it should be, or does not answer in time: then the operation
-    /// may happen still, and nothing else does before.
+    /// When the file fails, is invalid, or times out. After a timeout the operation may still take effect,
+    /// and no other runs before it.
     pub async fn call<T: Send + 'static>(
         &self,
         (lineage, slot): (&Lineage, u32),
@@ -95,7 +94,7 @@ impl Worker {
         let (answer, answered) = oneshot::channel();
         let (path, lineage) = (self.path.clone(), lineage.clone());
         let work = Box::new(move |file: &mut Option<VotingFile>| {
-            // One that was made again meanwhile is opened anew.
+            // Reopen a file that has been initialised again.
             let opened = match file.take().filter(|open| open.is_current().is_ok()) {
                 Some(open) => Ok(open),
                 None => VotingFile::open(&path, &lineage, slot),
@@ -105,7 +104,7 @@ impl Worker {
                 *file = Some(open); // one that failed is opened again
                 Ok(result)
             });
-            let _ = answer.send(result); // nobody may be waiting any more
+            let _ = answer.send(result); // the caller may have timed out
         });
         let job = Job { deadline: Instant::now() + within, work };
         if self.jobs.send(job).is_err() {

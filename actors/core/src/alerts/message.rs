@@ -163,7 +163,8 @@ impl Message {
         }
         write!(
             lines,
-            "\nCurrent state of cluster {}: `tasuki cluster status`. All alerts: `tasuki alert list`. Error codes: docs/errors.\n",
+            "\nCurrent state of cluster {}: `tasuki cluster status`. All alerts: `tasuki alert list`. \
+             Error codes: docs/errors.\n",
             self.cluster
         )
         .unwrap_or_default();

@@ -36,7 +36,8 @@ impl TooFar {
     #[must_use]
     pub fn sentence(&self, server: &ServerName, path: &NetworkName, detect: Duration) -> String {
         format!(
-            "TSK-1792: an answer from {server} takes {} ms on {path}, and the vote timeout is {} ms: `detect` of {} ms is too short; raise it to {} ms",
+            "TSK-1792: an answer from {server} takes {} ms on {path}, and the vote timeout is {} ms: \
+             `detect` of {} ms is too short; raise it to {} ms",
             self.round_trip.as_millis(),
             self.patience.as_millis(),
             detect.as_millis(),

@@ -21,7 +21,8 @@ pub enum NoReset {
     NotKnown(ServerName),
     /// The guard of the current incarnation has not reported a watchdog.
     #[error(
-        "the guard of {0} has reported no watchdog, so nothing resets that machine if the guard dies (start it with --watchdog)"
+        "the guard of {0} has reported no watchdog, so nothing resets that machine if the guard dies \
+         (start it with --watchdog)"
     )]
     NoWatchdog(ServerName),
     /// This server is not the leader, or is not withholding grants.

@@ -116,7 +116,8 @@ pub fn one_way_sentence(server: &ServerName, path: &NetworkName, port: u16) -> S
         );
     }
     format!(
-        "TSK-1791: {server} receives no heartbeats from here on {path}, although its own arrive: UDP port {port} is blocked inbound on {server} or outbound here; check the firewalls"
+        "TSK-1791: {server} receives no heartbeats from here on {path}, although its own arrive: UDP port \
+         {port} is blocked inbound on {server} or outbound here; check the firewalls"
     )
 }
 

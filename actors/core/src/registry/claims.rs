@@ -106,7 +106,8 @@ pub enum ClaimCommand {
 pub enum ClaimRefusal {
     /// The name is invalid.
     #[error(
-        "{0:?} is not a valid lock or crew name: use at most {LONGEST_NAME} bytes of letters, digits and `-_.:/@#+`"
+        "{0:?} is not a valid lock or crew name: use at most {LONGEST_NAME} bytes of letters, digits and \
+         `-_.:/@#+`"
     )]
     Name(String),
     #[error("the description must be one line of at most {MOST_SAID} bytes")]

@@ -258,7 +258,8 @@ pub enum TokenRefusal {
     /// Not issued for this name, and a witness has already joined under it: that witness may still be
     /// running.
     #[error(
-        "names no server, and a witness has already joined under this name: replacing it needs a token for that name"
+        "names no server, and a witness has already joined under this name: replacing it needs a token for \
+         that name"
     )]
     OpenForWitness,
 }

@@ -1,5 +1,5 @@
-//! The activity log (R29): a ring of blocks, each with the whole table of the regions that are being
-//! written. The newest whole one counts.
+//! The activity log (R29): a ring of blocks, each with the whole table of regions that are being written. The
+//! newest intact block applies.
 
 use tasuki_core::mirror::geometry::{Geometry, LOG_SLOTS};
 
@@ -11,15 +11,15 @@ use crate::volume::{
     layout::{self, LOG_BLOCKS},
 };
 
-/// The regions that may differ between the copies.
+/// The regions that may differ between the replicas.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Active {
-    /// None: nothing was ever being written, or the log was emptied.
+    /// Nothing was ever written, or the log was emptied.
     #[default]
     None,
     /// These, in the order in which they were given.
     Regions(Vec<u32>),
-    /// The log is damaged beyond what a lost power does: any region may.
+    /// The log is more damaged than a power loss can explain: any region may differ.
     All {
         /// How many regions the volume has.
         regions: u32,
@@ -27,7 +27,6 @@ pub enum Active {
 }
 
 impl Active {
-    /// Their numbers.
     pub fn regions(&self) -> impl Iterator<Item = u32> + '_ {
         let (some, all) = match self {
             Self::None => (&[][..], 0),
@@ -39,18 +38,18 @@ impl Active {
 }
 
 impl Management {
-    /// What the log named when the area was opened. It names it until the first [`Management::log`].
+    /// The regions that the log listed when the area was opened. They stay on disk until the first
+    /// [`Management::log`].
     #[must_use]
     pub fn active(&self) -> &Active {
         &self.found
     }
 
-    /// Writes the whole table of regions that may be written from now on; durable when this returns.
-    /// It takes the place of the table before: also of the one that was found at opening, whose
-    /// regions the caller has put into the dirty maps, or names again.
+    /// Durably replaces the table of regions that may be written. The caller must include the regions found
+    /// at opening, or have moved them to the dirty maps.
     ///
     /// # Errors
-    /// When the area fails, or there are more regions than a table has slots.
+    /// When the area fails, or there are more regions than the table has slots.
     pub fn log(&self, regions: &[u32]) -> Result<(), AreaError> {
         let superblock = lock(&self.head).sequence;
         let mut newest = lock(&self.log);
@@ -70,18 +69,17 @@ impl Management {
     }
 }
 
-/// The ring, as found.
+/// The ring as read from disk.
 pub struct Ring {
     /// Of the newest block; zero when there is none.
     pub sequence: u64,
-    /// The newest superblock that any block knows of.
+    /// The newest superblock that any block refers to.
     pub superblock: u64,
     table: Vec<u32>,
     whole: bool,
 }
 
 impl Ring {
-    /// Reads all of it.
     pub fn read(area: &dyn Area, id: AreaId) -> Result<Self, AreaError> {
         let mut blocks: Vec<Option<(Head, Vec<u8>)>> = Vec::new();
         let mut blank = Vec::new();
@@ -99,7 +97,7 @@ impl Ring {
         let whole = || blocks.iter().flatten();
         let newest = whole().max_by_key(|(head, _)| head.sequence);
         let sequence = newest.map_or(0, |(head, _)| head.sequence);
-        // Before the newest stand the ones before it; only the one after it can have been torn.
+        // All earlier blocks must be intact; only the slot after the newest can be torn.
         let as_written = (0..LOG_BLOCKS).zip(&blocks).zip(&blank).all(|((place, block), blank)| {
             let expected = (sequence.saturating_sub(LOG_BLOCKS - 1)..=sequence)
                 .find(|number| *number > 0 && layout::log_place(*number) == place);
@@ -123,7 +121,6 @@ impl Ring {
         })
     }
 
-    /// What it names.
     pub fn active(&self, geometry: Geometry) -> Active {
         let regions = geometry.regions();
         if !self.whole {

@@ -1,5 +1,5 @@
-//! The dirty maps: for each peer, which extents it lacks. Pages are written in turn to two places, so
-//! that the page before survives a torn write.
+//! The dirty maps: a bitmap for each peer of the extents that it lacks. Each page alternates between two
+//! blocks, so that its previous version survives a torn write.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,20 +19,20 @@ const WORDS: usize = PAYLOAD / 8;
 /// A page of a dirty map to be written.
 #[derive(Clone, Copy, Debug)]
 pub struct MapPage<'a> {
-    /// Which: it has the extents from `page * MAP_PAGE_BITS`.
+    /// The page number: it covers the extents from `page * MAP_PAGE_BITS`.
     pub page: u32,
     /// Their bits, the first extent in the lowest bit of the first word. Missing words are zero.
     pub words: &'a [u64],
 }
 
-/// A dirty map as found.
+/// A dirty map as read from disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MapFound {
     /// The bits of all extents, the first in the lowest bit of the first word; none beyond the last
     /// extent.
     pub words: Vec<u64>,
-    /// Pages of which neither place could be read, or that were being written for other extents: all
-    /// of their extents are dirty.
+    /// Pages with no readable copy, or that were being rewritten for another extent size. All of their
+    /// extents are dirty.
     pub unsure: Vec<u32>,
 }
 
@@ -41,14 +41,14 @@ pub struct MapFound {
 pub struct Pages(Vec<u64>);
 
 impl Management {
-    /// The peers that dirty maps are kept for from now on: at most three. The maps of others are
-    /// forgotten, new ones are empty. Durable when this returns.
+    /// Durably sets the peers that have dirty maps: at most three. Other peers' maps are dropped, and new
+    /// ones start empty.
     ///
     /// # Errors
-    /// When the area fails, or there are more peers than places.
+    /// When the area fails, or there are more peers than slots.
     pub fn set_peers(&self, peers: &BTreeSet<ServerName>) -> Result<(), AreaError> {
         if peers.len() > PEERS {
-            let why = format!("{} peers, of whom at most {PEERS} have a place", peers.len());
+            let why = format!("{} peers, but at most {PEERS} are supported", peers.len());
             return Err(self.error("write", std::io::Error::new(std::io::ErrorKind::InvalidInput, why)));
         }
         let mut pages = lock(&self.maps);
@@ -85,11 +85,11 @@ impl Management {
         lock(&self.head).superblock.peers.iter().flatten().map(|peer| peer.server.clone()).collect()
     }
 
-    /// Writes pages of a peer's dirty map; all are durable when this returns. When it fails, or the
-    /// power goes before, each page is as before or as given.
+    /// Writes pages of a peer's dirty map durably. After a failure or a power loss, each page is either old
+    /// or new.
     ///
     /// # Errors
-    /// When the area fails, or this is no peer.
+    /// When the area fails, or the server is not a peer.
     pub fn write_map_pages(&self, peer: &ServerName, pages: &[MapPage<'_>]) -> Result<(), AreaError> {
         if pages.is_empty() {
             return Ok(());
@@ -101,7 +101,7 @@ impl Management {
             (head.sequence, place.0, place.1, head.superblock.geometry.map_pages())
         };
         let known = known.get_mut(place).ok_or_else(|| self.no_peer(peer))?;
-        // A page is written once, so that of its two places only one is being written.
+        // Write each page only once, so that one of its two copies stays intact.
         let pages: BTreeMap<u32, &[u64]> = pages.iter().map(|page| (page.page, page.words)).collect();
         let mut blocks = Vec::with_capacity(pages.len());
         for (page, words) in &pages {
@@ -165,9 +165,8 @@ impl Management {
         Ok(found)
     }
 
-    /// The volume has another size. Where that makes extents of another size, the maps are written
-    /// anew from `maps`, which are those of all peers for the new geometry; until that has ended a
-    /// power loss leaves all extents dirty.
+    /// Resizes the volume. If the extent size changes, the maps are rewritten from `maps`, which must cover
+    /// all peers in the new geometry. A power loss before that ends leaves all extents dirty.
     ///
     /// # Errors
     /// When the area fails.
@@ -180,7 +179,7 @@ impl Management {
             self.store(|superblock| {
                 superblock.geometry = geometry;
                 superblock.maps_unsure = true;
-                // Pages for the extents from before are nobody's from now on.
+                // A new tenure invalidates the pages of the old extent size.
                 for peer in superblock.peers.iter_mut().flatten() {
                     superblock.tenures += 1;
                     peer.tenure = superblock.tenures;
@@ -210,7 +209,7 @@ fn page_of(words: &[u64], page: u32) -> &[u64] {
 }
 
 impl MapFound {
-    /// Nothing beyond the last extent.
+    /// Clears the bits beyond the last extent.
     fn cut(&mut self, geometry: Geometry) {
         let extents = geometry.extents();
         let words = usize::try_from(extents.div_ceil(64)).unwrap_or(usize::MAX);
@@ -229,7 +228,7 @@ impl MapFound {
 }
 
 impl Pages {
-    /// Looks at all pages of a peer.
+    /// Reads the sequence numbers of all pages of a peer.
     pub fn read(
         area: &dyn Area,
         id: AreaId,
@@ -241,7 +240,7 @@ impl Pages {
         for page in 0..geometry.map_pages() {
             match newest(area, id, place, tenure, page)? {
                 Newest::Page(sequence, _) => pages.set(page, sequence),
-                // Both places are overwritten, one after the other.
+                // The next two writes overwrite both copies.
                 Newest::Never | Newest::Lost => pages.set(page, 0),
             }
         }
@@ -279,7 +278,7 @@ fn newest(area: &dyn Area, id: AreaId, place: usize, tenure: u32, page: u32) -> 
                     Newest::Page(sequence, _) => *sequence < head.sequence,
                     Newest::Never | Newest::Lost => true,
                 };
-                // An earlier holder's page is as good as blank.
+                // A page of an earlier tenure counts as blank.
                 if head.tenure == tenure && newer {
                     newest = Newest::Page(head.sequence, payload);
                 }
@@ -288,11 +287,11 @@ fn newest(area: &dyn Area, id: AreaId, place: usize, tenure: u32, page: u32) -> 
             Found::Whole(..) | Found::Torn | Found::Newer(_) | Found::Strange => unreadable += 1,
         }
     }
-    // One may be torn: that was never durable. Two at once no lost power leaves.
+    // One torn copy is a write that never became durable. A power loss cannot tear both.
     Ok(if unreadable == 2 { Newest::Lost } else { newest })
 }
 
-/// The newest superblock that any page knows of.
+/// The newest superblock that any page refers to.
 pub fn newest_superblock(area: &dyn Area, id: AreaId, superblock: &Superblock) -> Result<u64, AreaError> {
     let mut newest = 0;
     for (place, _) in superblock.peers.iter().enumerate().filter(|(_, peer)| peer.is_some()) {

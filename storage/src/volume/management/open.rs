@@ -1,4 +1,4 @@
-//! Making a management area, and opening one.
+//! Creates and opens management areas.
 
 use std::sync::{Arc, Mutex, OnceLock};
 
@@ -15,10 +15,10 @@ use crate::volume::{
 };
 
 impl Management {
-    /// Makes a management area where there is none. One that was half made is made again.
+    /// Initialises a blank management area, or one whose initialisation was interrupted.
     ///
     /// # Errors
-    /// When something is there already, the area is too small, or it fails.
+    /// When the area is not blank, is too small, or fails.
     pub fn create(area: Arc<dyn Area>, owner: &Owner, geometry: Geometry) -> Result<Self, AreaError> {
         match look(&*area)? {
             Look::Blank => {}
@@ -29,7 +29,7 @@ impl Management {
             // From here on a torn block can only be one of ours.
             area.write_zeroes(0, USED).map_err(error("write"))?;
             area.flush().map_err(error("flush"))?;
-            AreaId::fresh().map_err(error("name"))
+            AreaId::fresh().map_err(error("generate an id for"))
         })();
         let id = made.map_err(|(what, source)| AreaError::io(what, area.place(), source))?;
         let management = Self {
@@ -41,17 +41,17 @@ impl Management {
             failed: OnceLock::new(),
             area,
         };
-        // Both, so that from now on exactly one can be torn.
+        // Write both copies, so that from now on at most one can be torn.
         for sequence in 1..=2 {
             management.write_superblock(sequence, &management.superblock())?;
         }
         Ok(management)
     }
 
-    /// Opens the management area of this volume's copy on this server.
+    /// Opens the management area of this server's replica.
     ///
     /// # Errors
-    /// [`AreaError::Blank`] when it was never made; otherwise whose it is, or what is wrong with it.
+    /// [`AreaError::Blank`] if it was never initialised; otherwise when it has another owner or is damaged.
     pub fn open(area: Arc<dyn Area>, owner: &Owner) -> Result<Self, AreaError> {
         let (head, superblock) = match look(&*area)? {
             Look::Blank => return Err(AreaError::Blank(area.place().to_owned())),
@@ -85,8 +85,7 @@ impl Management {
         })
     }
 
-    /// Whose management area this is, for messages and for who wants to take it over; `None` when it
-    /// is blank.
+    /// The owner of a management area; `None` if it is blank.
     ///
     /// # Errors
     /// When it holds something else, is damaged, or fails.
@@ -103,11 +102,11 @@ enum Look {
     Here(Head, Box<Superblock>),
 }
 
-/// The newest whole superblock.
+/// Reads the newest intact superblock.
 fn look(area: &dyn Area) -> Result<Look, AreaError> {
     let path = || area.place().to_owned();
     if area.size() < MANAGEMENT_LEAST {
-        let expected = format!("a management area has at least {MANAGEMENT_LEAST}");
+        let expected = format!("a management area needs at least {MANAGEMENT_LEAST}");
         return Err(AreaError::Size { path: path(), found: area.size(), expected });
     }
     let mut newest: Option<(Head, Vec<u8>)> = None;
@@ -130,13 +129,13 @@ fn look(area: &dyn Area) -> Result<Look, AreaError> {
     let damaged = |what: &str| AreaError::Damaged { path: path(), what: what.to_owned() };
     let Some((head, payload)) = newest else {
         let content = Content::of(area).map_err(|error| AreaError::io("read", path(), error))?;
-        // A torn superblock is known by its mark.
+        // A torn superblock still has its magic number.
         return match content.filter(|content| *content != Content::MANAGEMENT) {
-            // The first writing was torn: it was never finished.
+            // The first write was torn: initialisation never finished.
             None if blank == 2 || (blank == 1 && torn == 1) => Ok(Look::Blank),
             None if torn > 0 => Err(damaged("neither of its superblocks can be read")),
             None => {
-                let what = "bytes that are nothing known, and not zeroes".to_owned();
+                let what = "unrecognised data that is not all zeroes".to_owned();
                 Err(AreaError::Foreign { path: path(), what })
             }
             Some(content) => Err(AreaError::Foreign { path: path(), what: content.to_string() }),
@@ -147,12 +146,12 @@ fn look(area: &dyn Area) -> Result<Look, AreaError> {
         let by = content.map_or_else(|| "something else".to_owned(), |content| content.to_string());
         return Err(damaged(&format!("one of its superblocks was overwritten by {by}")));
     }
-    // Both are written before anything else is, so a blank one means that only the first is there.
+    // Both copies are written before anything else, so one may be blank only during initialisation.
     if blank > 0 && head.sequence > 1 {
-        return Err(damaged("one of its superblocks is gone"));
+        return Err(damaged("one of its superblocks is missing"));
     }
     let superblock = serde_json::from_slice(&payload)
-        .map_err(|error| damaged(&format!("its superblock is whole and not understood: {error}")))?;
+        .map_err(|error| damaged(&format!("its superblock is intact but cannot be parsed: {error}")))?;
     Ok(Look::Here(head, Box::new(superblock)))
 }
 

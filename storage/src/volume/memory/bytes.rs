@@ -1,4 +1,4 @@
-//! The bytes of an area in memory, and what is written to them.
+//! The sparse page store behind an in-memory area.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -16,7 +16,7 @@ pub struct Written {
     pub durable: bool,
 }
 
-/// What it makes of the place.
+/// A write's content.
 #[derive(Clone)]
 pub enum What {
     Bytes(Vec<u8>),
@@ -89,7 +89,7 @@ impl Bytes {
     }
 }
 
-/// Cuts a span at pages: page, place in it, place in the span, length.
+/// Splits a span at page boundaries: page, offset in the page, offset in the span, length.
 fn spans(offset: u64, length: u64) -> impl Iterator<Item = (u64, usize, usize, usize)> {
     let narrow = |number: u64| usize::try_from(number).unwrap_or(usize::MAX);
     let end = offset + length;

@@ -1,4 +1,4 @@
-//! A voting file in a folder: what is refused, what is left out, what is found again.
+//! Tests of a voting file: what is refused, what is skipped, and what is read back.
 #![allow(clippy::unwrap_used)]
 
 use std::os::unix::fs::FileExt as _;

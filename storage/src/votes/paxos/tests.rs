@@ -1,6 +1,6 @@
-//! The register under random interleavings: two or three proposers, one or three files, writes and
-//! reads of single blocks in any order, failures, time-outs whose write lands later, dead files,
-//! crashes between any two steps.
+//! Tests of the register under random interleavings: two or three proposers, one or three files, block
+//! accesses in any order, failures, timeouts whose write lands later, dead files, and crashes between any two
+//! steps.
 #![allow(clippy::unwrap_used)]
 
 use std::collections::{BTreeMap, VecDeque};
