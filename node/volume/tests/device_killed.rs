@@ -1,4 +1,4 @@
-//! A process that is killed while it waits for a device that it serves itself: it ends (R34).
+//! A process that is killed while it waits for a device that it serves itself still exits (R34).
 
 use std::{
     env, fs,

@@ -1,4 +1,4 @@
-//! A file over FUSE under a loop device, with a real file system on it.
+//! The `loop` backend, with a real file system on it.
 
 use std::{
     fs::{self, File, OpenOptions},

@@ -1,5 +1,5 @@
-//! Whoever serves a device dies together with everything that sees the file system on it, as a container
-//! does: all of it ends (R34), though the kernel unmounts there what nobody serves any more.
+//! A device's server is killed together with its mount namespace, as in a container. Every process must exit
+//! (R34), although the kernel unmounts a file system whose device is no longer served.
 
 use std::{
     env,

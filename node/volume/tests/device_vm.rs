@@ -1,5 +1,5 @@
-//! Ways to a block device that need a kernel of their own, in virtual machines (`tests/vm`): R34, a
-//! device that waits for the next process of ours when one is killed.
+//! Device backends that need their own kernel, tested in virtual machines (`tests/vm`). R34: the device waits
+//! for the next process when its server is killed.
 
 #![allow(clippy::unwrap_used)]
 

@@ -1,4 +1,4 @@
-//! Block devices that programs of this machine serve; needs root.
+//! Block devices served on this machine. Needs root.
 
 #![allow(clippy::unwrap_used)]
 

@@ -1,4 +1,4 @@
-//! The data path between copies, and exports: one program, one file a subject.
+//! Tests of the data path and the exports: one binary, with one file per subject.
 
 #![allow(clippy::unwrap_used)]
 

@@ -1,4 +1,4 @@
-//! What one NBD client can make the process hold: 64 MiB, whatever it sends and however little it reads.
+//! One NBD client can make the process hold at most 64 MiB, whatever it sends and however little it reads.
 #![allow(clippy::unwrap_used)]
 
 #[path = "support/heap.rs"]

@@ -1,4 +1,4 @@
-//! The NBD export, as programs of others see it: libnbd, QEMU and fio.
+//! The NBD export with third-party clients: libnbd, QEMU and fio.
 
 use std::{
     fs,

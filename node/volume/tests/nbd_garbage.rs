@@ -1,5 +1,5 @@
-//! The NBD export against clients that send garbage: it refuses or cuts off, never falls, and goes on
-//! for others.
+//! The NBD export with clients that send garbage: it refuses or disconnects them, never panics, and keeps
+//! serving others.
 
 use std::time::Duration;
 

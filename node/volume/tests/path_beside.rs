@@ -1,4 +1,4 @@
-//! A resync has a stream beside the one of the writes.
+//! A resync uses its own stream, separate from the writes.
 
 use std::sync::{Arc, Condvar, Mutex, atomic::Ordering};
 

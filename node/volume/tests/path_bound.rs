@@ -1,5 +1,5 @@
-//! Bytes under way on a volume are bounded: a peer that never answers makes requests wait before the
-//! volume, and not in its memory.
+//! The bytes in flight on a volume are bounded: a peer that never answers causes backpressure, not memory
+//! growth.
 
 use bytes::Bytes;
 use tasuki_volume::{

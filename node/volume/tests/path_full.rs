@@ -1,5 +1,5 @@
-//! No space under a data area: nothing hangs, nothing that was acknowledged is lost, and who asked is
-//! told where nobody has it.
+//! A data area runs out of space: nothing hangs, no acknowledged write is lost, and the client gets an error
+//! if no replica has the write.
 
 use std::{
     collections::BTreeSet,

@@ -1,6 +1,6 @@
-//! The activity log with fewer places than regions are written, so that one has to leave for almost every
-//! write (R29): random walks, in which power is lost at any moment. Nothing answered and flushed is lost, and
-//! the copies agree after the resync. The log's own ring goes round many times.
+//! Random walks with an activity log so small that almost every write evicts a region (R29), and with power
+//! losses at any moment. No acknowledged and flushed write is lost, and the replicas agree after the resync.
+//! The log's ring wraps many times.
 
 use std::thread;
 

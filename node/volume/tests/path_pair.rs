@@ -1,4 +1,4 @@
-//! Two servers over the real data path: writing, losing each other, coming back, moving.
+//! Two servers over the real data path: writes, disconnection, reconnection and switchover.
 
 use tasuki_core::mirror::{DiskState, LinkState, Role};
 use tasuki_storage::volume::Area;

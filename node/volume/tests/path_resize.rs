@@ -1,4 +1,4 @@
-//! A volume that grows while it is used, and servers that are lost meanwhile.
+//! Online resize, including servers that are lost meanwhile.
 
 use std::sync::{
     Arc,

@@ -1,6 +1,6 @@
-//! One story for each of the mirror's rules that the data path keeps. Each is told twice: with the
-//! rule, when nothing is lost; and without it, when something is. A story in which nothing is lost
-//! without the rule proves nothing.
+//! One scenario for each safety rule that the data path enforces. Each runs twice: with the rule, when
+//! nothing may be lost, and without it, when something must be. That shows that the scenario depends on the
+//! rule.
 
 use std::{
     collections::BTreeSet,

@@ -1,5 +1,4 @@
-//! A primary that stands down while a write waits for the activity log: the write is answered, with an
-//! error, and reaches no disk any more.
+//! A primary stands down while a write waits for the activity log: the write fails, and reaches no disk.
 
 use std::{
     sync::{

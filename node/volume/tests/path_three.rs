@@ -1,5 +1,5 @@
-//! Three copies: one is lost, or two, and the service goes on with what is left. What a test does here
-//! the mirror's machine decides in a node.
+//! Three replicas: one or two are lost, and the service continues on the rest. The tests make the decisions
+//! that the mirror's state machine makes in a node.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,6 +1,6 @@
-//! Two servers whose programs speak different versions of the frames: with one in common the volume has
-//! both copies all through an upgrade; without one the primary goes on as without the peer, says which
-//! versions there are, and has it back when it was upgraded.
+//! Two servers with different protocol versions. With one in common, the volume keeps both replicas
+//! throughout a rolling upgrade. Without one, the primary continues alone, reports the versions, and takes
+//! the peer back after its upgrade.
 
 use bytes::Bytes;
 use tasuki_core::{

@@ -1,4 +1,4 @@
-//! A peer that is waited for without an end, as configured: not without a word.
+//! A peer that is awaited without a timeout, as configured, is still reported.
 
 use std::time::Duration;
 

@@ -1,6 +1,6 @@
-//! Random walks over the real data path: writes, flushes, cuts, crashes, lost power, moves. After each
-//! opening a block reads as the last answered write or a later one that was not answered; what was
-//! flushed survives the loss of both servers' power; at the end both copies are equal.
+//! Random walks over the real data path: writes, flushes, disconnections, crashes, power losses and
+//! switchovers. After each opening, a block has the last acknowledged write or a later unacknowledged one.
+//! Flushed writes survive a power loss on both servers. At the end, both replicas are equal.
 
 use std::thread;
 

@@ -1,5 +1,5 @@
-//! One server's copy of a volume: its data area, and its management area with the journal that is
-//! written to it. Used by the primary's data path and by the receiver; from any thread.
+//! One server's replica of a volume: its data area, and its management area with the persistent part of the
+//! journal. Used by the primary and by the receiver, from any thread.
 
 use std::{
     collections::BTreeSet,
@@ -26,23 +26,22 @@ use super::journal::Journal;
 
 mod grow;
 
-/// Writes up to so many bytes are made where they are asked for: to the page cache, which takes less
-/// time than to hand them to another thread.
+/// Writes up to this size go to the page cache on the calling thread, which is faster than a handover to
+/// another.
 const INLINE: usize = 128 * 1024;
-/// A disk whose flushes take less than this may be flushed by the thread that asks, if that has nothing
-/// else to do: handing it over and back would take as long. One that took longer counts for many (R34: a
-/// disk that hangs there holds the volume's thread).
+/// If flushes take less than this, an otherwise idle thread may flush inline, since a handover would cost as
+/// much. One slow flush outweighs many quick ones, because a disk that hangs inline blocks the volume's
+/// thread (R34).
 const QUICK: Duration = Duration::from_micros(1000);
-/// Where a flush follows on so few writes, their way to the disk begins with the write.
+/// If flushes typically come after fewer writes than this, writeback starts with each write.
 const SOON: u64 = 64;
 
-/// Why the disk of a copy did not do something.
+/// An error of a replica's disk.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{why}")]
 pub struct DiskError {
-    /// How it failed.
     pub why: String,
-    /// There was no space.
+    /// The disk is out of space.
     pub full: bool,
 }
 
@@ -64,18 +63,16 @@ impl From<tokio::task::JoinError> for DiskError {
     }
 }
 
-/// What is to be made of a span.
+/// A modification of a byte range.
 #[derive(Clone, Debug)]
 pub enum Change {
-    /// These bytes.
     Bytes(Bytes),
-    /// Zeroes, whose space may be given up.
+    /// Zeroes this many bytes, and may deallocate them.
     Trim(u64),
-    /// Zeroes, whose space stays unless `may_trim`.
+    /// Zeroes a range.
     Zero {
-        /// How many bytes.
         length: u64,
-        /// Its space may be given up.
+        /// The range may be deallocated.
         may_trim: bool,
     },
 }
@@ -91,24 +88,23 @@ impl Change {
     }
 }
 
-/// The copy.
+/// The local replica.
 pub struct Copy {
-    /// The registry's lineage (R24).
+    /// The cluster ID (R24).
     pub lineage: Lineage,
-    /// The volume.
     pub volume: VolumeName,
     /// This server.
     pub server: ServerName,
     data: Arc<dyn Area>,
     management: Arc<Management>,
     journal: Mutex<Journal>,
-    /// One log is written at a time; who waits finds his region in the next.
+    /// Serialises writes of the activity log. A waiter's region goes into the next one.
     logging: tokio::sync::Mutex<()>,
-    /// One set of map pages too.
+    /// Serialises writes of dirty map pages.
     mapping: tokio::sync::Mutex<()>,
     flusher: Mutex<Flusher>,
     flushed: Notify,
-    /// Writes since a flush began.
+    /// Writes since the last flush began.
     since_flush: AtomicU64,
 }
 
@@ -117,30 +113,29 @@ struct Flusher {
     wanted: u64,
     done: u64,
     running: bool,
-    /// The one that runs, or the last, covers writes up to this one.
+    /// The last write that the current or latest flush covers.
     covers: u64,
     failed: Option<DiskError>,
-    /// How long they take, at worst: a slow one is forgotten only after many quick ones.
+    /// A slowly decaying maximum of the flush duration.
     took: Duration,
-    /// How many writes there are between two.
+    /// A moving average of the writes between two flushes.
     writes: u64,
 }
 
 impl Default for Flusher {
     fn default() -> Self {
-        // A disk has to show that it is quick.
+        // A disk counts as slow until it has proved quick.
         let took = QUICK * 64;
         Self { wanted: 0, done: 0, running: false, covers: 0, failed: None, took, writes: SOON * 16 }
     }
 }
 
 impl Copy {
-    /// A copy over its open areas, for these peers. Regions that the activity log of an earlier
-    /// incarnation names are in the maps of all peers from here on; the log itself stays as it is until
-    /// [`Self::begin_primary`] or [`Self::in_step`].
+    /// Opens a replica for these peers. The regions in a previous process's activity log are added to every
+    /// peer's dirty map. The log itself is unchanged until [`Self::begin_primary`] or [`Self::in_step`].
     ///
     /// # Errors
-    /// When the management area fails.
+    /// If the management area fails.
     pub fn open(
         data: Arc<dyn Area>,
         management: Management,
@@ -176,24 +171,23 @@ impl Copy {
         })
     }
 
-    /// The journal. Held for moments only.
+    /// Locks the journal. Hold it only briefly.
     pub fn journal(&self) -> MutexGuard<'_, Journal> {
         self.journal.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What the management area says of the copy.
+    /// The replica's state according to its management area.
     #[must_use]
     pub fn local(&self) -> LocalCopy {
         self.management.copy()
     }
 
-    /// How the volume is divided.
     #[must_use]
     pub fn geometry(&self) -> Geometry {
         self.journal().geometry
     }
 
-    /// The extents that a peer's dirty map names.
+    /// The number of extents in a peer's dirty map.
     #[must_use]
     pub fn differing(&self, peer: &ServerName) -> u64 {
         let journal = self.journal();
@@ -208,18 +202,18 @@ impl Copy {
         Ok(spawn_blocking(move || what(&management)).await??)
     }
 
-    /// Keeps an epoch (R31); an older one changes nothing.
+    /// Stores an epoch, unless a newer one is stored (R31).
     ///
     /// # Errors
-    /// When the management area fails.
+    /// If the management area fails.
     pub async fn store_epoch(&self, epoch: Epoch) -> Result<(), DiskError> {
         self.manage(move |it| it.store_epoch(epoch)).await
     }
 
-    /// The copy goes on alone with a new generation.
+    /// Stores a new generation, for a replica that continues alone.
     ///
     /// # Errors
-    /// When the management area fails.
+    /// If the management area fails.
     pub async fn store_step(&self, generation: Generation, by: ServerName) -> Result<(), DiskError> {
         let change = move |it: &Management| {
             it.store(|superblock| {
@@ -231,10 +225,10 @@ impl Copy {
         self.manage(change).await
     }
 
-    /// The copy is in this state, and of this lineage where one is given.
+    /// Stores the replica's state, and its history if one is given.
     ///
     /// # Errors
-    /// When the management area fails.
+    /// If the management area fails.
     pub async fn store_state(&self, disk: DiskState, history: Option<History>) -> Result<(), DiskError> {
         let change = move |it: &Management| {
             it.store(|superblock| {
@@ -247,25 +241,25 @@ impl Copy {
         self.manage(change).await
     }
 
-    /// Its disk has failed, and nobody counts on it any more: also the next process knows that.
+    /// Records for the next process that the disk has failed. The cluster no longer relies on this replica.
     ///
     /// # Errors
-    /// When the management area fails too.
+    /// If the management area fails too.
     pub async fn store_failure(&self, why: String) -> Result<(), DiskError> {
         self.manage(move |it| it.store(|superblock| superblock.fail(&why))).await
     }
 
-    /// Why its disk counted as failed when it was opened.
+    /// The recorded reason of a disk failure, if any.
     #[must_use]
     pub fn failed(&self) -> Option<String> {
         self.management.superblock().failed
     }
 
-    /// This copy will be written under `epoch`: what it has is made durable before anybody reads it,
-    /// what an earlier log named is durably in the maps, and then the log is its own.
+    /// Prepares to be primary under `epoch`. Flushes the data before any is read, makes the old activity
+    /// log's regions durable in the dirty maps, and then replaces the log.
     ///
     /// # Errors
-    /// When the disk fails.
+    /// If the disk fails.
     pub async fn begin_primary(self: &Arc<Self>, epoch: Epoch) -> Result<(), DiskError> {
         self.flush().await?;
         self.keep_maps(false).await?;
@@ -281,11 +275,11 @@ impl Copy {
         Ok(())
     }
 
-    /// No write is under way, and none comes: all is flushed, maps are kept, the log is emptied of what
-    /// has settled. Only when it is empty the copy counts as closed in order.
+    /// After the last write: flushes, persists the dirty maps, and removes the settled regions from the
+    /// activity log. The replica counts as cleanly closed only if the log is then empty.
     ///
     /// # Errors
-    /// When the disk fails.
+    /// If the disk fails.
     pub async fn end_primary(self: &Arc<Self>) -> Result<(), DiskError> {
         self.flush().await?;
         self.keep_maps(true).await?;
@@ -301,11 +295,11 @@ impl Copy {
         .await
     }
 
-    /// Everything that `peer` had more than this copy has been copied to it: the own map for it is
-    /// empty, the log too, and the copy is whole and of that lineage. Durable in this order.
+    /// Completes a resync from `peer`. Makes durable, in this order: the data, the consistent state with
+    /// `history`, the empty dirty map for the peer, and the settled activity log.
     ///
     /// # Errors
-    /// When the disk fails.
+    /// If the disk fails.
     pub async fn in_step(self: &Arc<Self>, peer: &ServerName, history: History) -> Result<(), DiskError> {
         self.flush().await?;
         {
@@ -336,11 +330,11 @@ impl Copy {
         .await
     }
 
-    /// A write may begin in these regions, which are in use from here on: the log that names them is on
-    /// the disk (R29). [`Journal::begin`] and `leave` follow.
+    /// Pins these regions, and returns once the activity log on disk has them, so that a write may begin
+    /// (R29). [`Journal::begin`] and `leave` follow.
     ///
     /// # Errors
-    /// There is no place, or the disk fails.
+    /// If the log is full, or the disk fails.
     pub async fn enter(&self, first: u32, end: u32) -> Result<(), NotEntered> {
         loop {
             let entry = self.journal().enter(first, end);
@@ -358,7 +352,7 @@ impl Copy {
             let mut journal = self.journal();
             match journal.enter(first, end) {
                 Entry::In => {
-                    // Somebody else's log named them while this one waited; it enters again.
+                    // Another writer's log included them meanwhile. The caller enters again.
                     journal.activity.leave(first, end);
                     return Ok(());
                 }
@@ -371,14 +365,13 @@ impl Copy {
         Ok(())
     }
 
-    /// Writes the pages of all maps that have bits which are not on the disk; with `all`, also those
-    /// that only lost bits.
+    /// Writes the dirty map pages with newly set bits. With `all`, also those whose bits were only cleared.
     ///
     /// # Errors
-    /// When the management area fails.
+    /// If the management area fails.
     pub async fn keep_maps(self: &Arc<Self>, all: bool) -> Result<(), DiskError> {
-        // In a task of its own: who waits may go away, but a writing that has begun is seen to its end
-        // before the next one begins.
+        // In its own task: even if the caller is cancelled, a write that has begun must finish before the
+        // next starts.
         let copy = self.clone();
         tokio::spawn(async move { copy.keep_maps_here(all).await }).await?
     }
@@ -423,16 +416,16 @@ impl Copy {
         .await
     }
 
-    /// Whether a change is made at once where it is asked for, without another thread.
+    /// Whether a change is made on the calling thread.
     #[must_use]
     pub fn is_inline(change: &Change) -> bool {
         matches!(change, Change::Bytes(bytes) if bytes.len() <= INLINE)
     }
 
-    /// Makes a change, waiting for the disk. It is durable after the next flush.
+    /// Makes a change, blocking. It is durable after the next flush.
     ///
     /// # Errors
-    /// When the disk fails or is full.
+    /// If the disk fails or is full.
     pub fn change_now(&self, offset: u64, change: &Change) -> Result<(), DiskError> {
         change_area(&*self.data, offset, change)?;
         let writes = self.since_flush.fetch_add(1, Ordering::Relaxed);
@@ -451,10 +444,10 @@ impl Copy {
         spawn_blocking(move || change_area(&*data, offset, &change)).await?
     }
 
-    /// Reads; on another thread what is long, or not in memory.
+    /// Reads inline if the data is short and cached, and otherwise on another thread.
     ///
     /// # Errors
-    /// When the disk fails.
+    /// If the disk fails.
     pub async fn read(&self, offset: u64, length: u32) -> Result<Bytes, DiskError> {
         let mut bytes = vec![0; length as usize];
         if bytes.len() <= INLINE && self.data.read_at_nowait(&mut bytes, offset)? {
@@ -468,24 +461,24 @@ impl Copy {
         .await?
     }
 
-    /// Reads here, waiting for the disk.
+    /// Reads, blocking.
     ///
     /// # Errors
-    /// When the disk fails.
+    /// If the disk fails.
     pub fn read_now(&self, offset: u64, bytes: &mut [u8]) -> io::Result<()> {
         self.data.read_at(bytes, offset)
     }
 
-    /// Everything that was finished before this was asked is on the disk when it returns. Flushes that
-    /// wait for one that runs are one.
+    /// Makes all writes that completed before this call durable. Callers that wait for a running flush share
+    /// the next one.
     ///
     /// # Errors
-    /// When the disk fails: then it failed for good.
+    /// If the disk fails, which is permanent.
     pub async fn flush(&self) -> Result<(), DiskError> {
         self.flush_on(false).await
     }
 
-    /// The same for a thread that has nothing else to do: it waits itself for a disk that is quick.
+    /// The same for an otherwise idle thread, which flushes a quick disk inline.
     ///
     /// # Errors
     /// As [`Self::flush`].
@@ -493,14 +486,14 @@ impl Copy {
         self.flush_on(true).await
     }
 
-    /// Whether [`Self::flush_here`] would make the flush on its thread.
+    /// Whether [`Self::flush_here`] would flush inline.
     #[must_use]
     pub fn is_quick(&self) -> bool {
         let flusher = self.flusher();
         flusher.took < QUICK && !flusher.running
     }
 
-    /// Waits for a flush that runs, if it covers everything up to this write.
+    /// Waits for a running flush, if it covers all writes up to `number`.
     pub async fn flush_that_covers(&self, number: u64) {
         loop {
             let done = self.flushed.notified();
@@ -569,10 +562,10 @@ impl Copy {
         self.flusher.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// How large the data area is now.
+    /// The current size of the data area, in bytes.
     ///
     /// # Errors
-    /// When the system refuses.
+    /// If it cannot be determined.
     pub async fn measure(&self) -> Result<u64, DiskError> {
         let data = self.data.clone();
         Ok(spawn_blocking(move || data.measure()).await??)
@@ -582,7 +575,8 @@ impl Copy {
 /// Why a write may not begin yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NotEntered {
-    /// The log has no place: regions have to settle first. Flush both legs, keep the maps, try again.
+    /// The activity log is full. Flush both legs and persist the dirty maps so that regions settle, then
+    /// retry.
     Full,
     /// The management area failed.
     Disk(DiskError),
@@ -594,7 +588,7 @@ impl From<DiskError> for NotEntered {
     }
 }
 
-/// A flush that runs. When who runs it goes away, another one takes over.
+/// A running flush. If its caller is cancelled, another waiter takes over.
 struct Running<'a> {
     copy: &'a Copy,
     covers: Option<u64>,

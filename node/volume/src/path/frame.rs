@@ -1,5 +1,5 @@
-//! What primary and secondary say to each other. Every frame has the epoch of the primary (R31), a
-//! number that counts up by one in each direction, and a checksum over all of it.
+//! The replication protocol between primary and secondary. Every frame has the primary's epoch (R31), a
+//! sequence number per direction, and a checksum.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -21,163 +21,130 @@ pub const FRAME_LIMIT: usize = 1024 * 1024;
 /// Data shorter than this is not worth compressing.
 const PACK_FROM: usize = 512;
 
-/// How frames are said on one stream.
+/// The encoding of frames on one stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Speech {
-    /// The version that both sides understand.
+    /// The negotiated protocol version.
     pub wire: u32,
-    /// How data is made smaller.
     pub compression: Compression,
 }
 
 impl Speech {
-    /// Of greetings, and of the answers to them: every version understands it.
+    /// For the handshake, which every version must understand.
     pub const GREETING: Self = Self { wire: wire::FIRST, compression: Compression::None };
 }
 
 /// One frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Frame {
-    /// Under which epoch of the volume.
+    /// The volume's epoch.
     pub epoch: Epoch,
-    /// Its number in its direction; the first is one.
+    /// The sequence number in its direction, from 1.
     pub number: u64,
-    /// What it says.
     pub body: Body,
-    /// The data that belongs to it.
     pub data: Bytes,
 }
 
-/// What a frame says. Offsets and lengths are in bytes, spans of extents are first and one past the
-/// last.
+/// The message in a frame. Offsets and lengths are in bytes. Spans of extents are half-open.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Body {
     // From the primary.
     /// The first frame.
     Hello(Hello),
-    /// Write the data there. With `record` the primary has no disk: note what it lacks (R27).
+    /// Writes the frame's data. With `record`, the primary is diskless (R27).
     Write {
-        /// Where.
         offset: u64,
-        /// Note it in the primary's dirty map.
+        /// Mark the range in the dirty map for the primary.
         record: bool,
     },
-    /// Give this up; it reads as zeroes afterwards.
+    /// Discards a range, which then reads as zeroes.
     Trim {
-        /// From where.
         offset: u64,
-        /// How much.
         length: u64,
-        /// Note it in the primary's dirty map.
+        /// Mark the range in the dirty map for the primary.
         record: bool,
     },
-    /// Make this zeroes.
+    /// Zeroes a range.
     Zero {
-        /// From where.
         offset: u64,
-        /// How much.
         length: u64,
-        /// Its space may be given up.
+        /// The range may be deallocated.
         may_trim: bool,
-        /// Note it in the primary's dirty map.
+        /// Mark the range in the dirty map for the primary.
         record: bool,
     },
-    /// What came before this is to be on the disk (R32).
+    /// Makes all earlier frames durable (R32).
     Flush,
-    /// The lineage that the copy has from here on, durably; it is in step with the primary.
+    /// Durably adopts this history: the replica is in sync with the primary.
     Adopt(History),
-    /// The primary lost its disk: it lacks these extents (R27). Durable when answered.
+    /// The primary lost its disk, and lacks these extents (R27). Durable when answered.
     Record(Vec<(u64, u64)>),
-    /// Read this for a primary without a disk, or to compare.
-    Read {
-        /// From where.
-        offset: u64,
-        /// How much.
-        length: u32,
-    },
-    /// A resync begins (R30): be `Inconsistent` durably, say which extents the own maps and log name.
-    /// The answer's data is a token by which a stream beside this one is known, or nothing.
+    /// Reads for a diskless primary, or for a comparison.
+    Read { offset: u64, length: u32 },
+    /// Starts a resync (R30). The target durably becomes `Inconsistent`, and reports the extents in its own
+    /// dirty map and activity log. The answer's data is a token for the resync stream, or empty.
     SyncBegin {
-        /// All will be copied.
+        /// A full resync.
         full: bool,
-        /// Save what the named extents hold aside first.
+        /// Save the data that will be overwritten first.
         save: bool,
     },
     /// A block of a resync.
-    SyncBlock {
-        /// Where.
-        offset: u64,
-    },
-    /// The same, but all of it is zeroes.
-    SyncZero {
-        /// From where.
-        offset: u64,
-        /// How much.
-        length: u64,
-    },
-    /// The checksums of so many bytes, one for each `chunk`.
+    SyncBlock { offset: u64 },
+    /// A resync block of zeroes.
+    SyncZero { offset: u64, length: u64 },
+    /// Requests the checksums of a range.
     Sums {
-        /// From where.
         offset: u64,
-        /// How much.
         length: u32,
-        /// Bytes for each checksum.
+        /// Bytes per checksum.
         chunk: u32,
     },
-    /// All has been copied: flush, forget maps and log, be of this lineage and whole.
+    /// Ends a resync. The target flushes, clears its dirty map and log, and becomes consistent with this
+    /// history.
     SyncEnd(History),
 
     // From the secondary.
-    /// Let in.
+    /// Accepts the primary.
     Welcome(Welcome),
-    /// Not let in.
+    /// Refuses the primary.
     Unwelcome(Unwelcome),
-    /// Every write, trim and block up to this number has been done.
-    Done {
-        /// The last one.
-        through: u64,
-    },
-    /// Every flush up to this number, and what came before it, is on the disk.
-    Flushed {
-        /// The last one.
-        through: u64,
-    },
-    /// Some of the answer to a question: extents that maps and log name.
+    /// Acknowledges every write, trim and resync block up to this frame number.
+    Done { through: u64 },
+    /// Every flush up to this frame number, and everything before it, is durable.
+    Flushed { through: u64 },
+    /// Part of an answer: dirty extents.
     Extents {
-        /// The number of the question.
+        /// The request's frame number.
         of: u64,
-        /// Spans.
         spans: Vec<(u64, u64)>,
     },
-    /// The answer to a question, or its end; checksums or bytes are in the data.
+    /// An answer, or its last part. Checksums or bytes are in the frame's data.
     Answer {
-        /// The number of the question.
+        /// The request's frame number.
         of: u64,
     },
     /// The disk has failed; the stream ends.
     Failed(String),
 
-    // From the primary again; what is new comes last.
-    /// How large the data area is: eight bytes, little-endian.
+    // From the primary again. New variants go last.
+    /// Requests the size of the data area, as eight little-endian bytes.
     Measure,
-    /// The volume has this geometry from here on. Durable when answered.
+    /// Changes the geometry. Durable when answered.
     Resize(Geometry),
-    /// The first frame of a stream beside a session's first one: blocks of a resync and what is asked
-    /// for it.
+    /// The first frame of a session's second stream, which carries resync blocks and checksum requests.
     Beside {
-        /// The volume.
         volume: VolumeName,
-        /// Who calls.
         primary: ServerName,
-        /// What the session's peer answered to `SyncBegin`.
+        /// The peer's answer to `SyncBegin`.
         token: Vec<u8>,
     },
 }
 
 impl Body {
-    /// The version of the frames that brought this. What is new gets a number here that is above
-    /// [`Wires::OURS`](tasuki_core::mirror::wire::Wires::OURS)' newest of before, and whoever says it looks
-    /// first whether the stream's version has it.
+    /// The protocol version that introduced this message. A new message needs a version above the previous
+    /// newest of [`Wires::OURS`](tasuki_core::mirror::wire::Wires::OURS), and its sender must check the
+    /// stream's version first.
     #[must_use]
     pub fn since(&self) -> u32 {
         match self {
@@ -208,7 +175,7 @@ impl Body {
     }
 }
 
-/// How a frame's data was made smaller.
+/// The compression of a frame's data, with the uncompressed length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 enum Packing {
     Plain,
@@ -224,13 +191,13 @@ struct Header {
     body: Body,
 }
 
-/// Why a packet is no frame.
+/// Why a packet is not a valid frame.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadFrame {
-    /// Damaged on the way.
+    /// Corrupted in transit.
     #[error("a frame's checksum is wrong")]
     Checksum,
-    /// It cannot be read.
+    /// Malformed.
     #[error("a frame cannot be read: {0}")]
     Unreadable(String),
 }
@@ -241,7 +208,7 @@ pub fn encode(frame: Frame, speech: Speech) -> Packet {
     debug_assert!(frame.body.since() <= speech.wire, "version {} has no {:?}", speech.wire, frame.body);
     let (packing, data) = pack(frame.data, speech.compression);
     let header = Header { epoch: frame.epoch.0, number: frame.number, packing, body: frame.body };
-    // A header consists of numbers, words and lists: writing it to memory cannot fail.
+    // Serialising a header to memory cannot fail.
     let mut bytes = postcard::to_extend(&header, vec![0; 4]).unwrap_or_default();
     if let Some(body) = bytes.get(4..) {
         let sum = checksum(body, &data).to_le_bytes();
@@ -250,10 +217,10 @@ pub fn encode(frame: Frame, speech: Speech) -> Packet {
     Packet { header: bytes.into(), data }
 }
 
-/// The frame in a packet.
+/// Decodes a packet.
 ///
 /// # Errors
-/// It is damaged, or not a frame.
+/// If it is corrupt or malformed.
 pub fn decode(packet: Packet) -> Result<Frame, BadFrame> {
     let (sum, header) = packet.header.split_first_chunk::<4>().ok_or(BadFrame::Checksum)?;
     if checksum(header, &packet.data) != u32::from_le_bytes(*sum) {
@@ -300,7 +267,7 @@ fn unpack(packing: Packing, data: Bytes) -> Result<Bytes, String> {
         Packing::Lz4(_) => lz4_flex::block::decompress(&data, expected).map_err(|why| why.to_string()),
         _ => zstd::bulk::decompress(&data, expected).map_err(|why| why.to_string()),
     }?;
-    if unpacked.len() == expected { Ok(unpacked.into()) } else { Err("cut short".to_owned()) }
+    if unpacked.len() == expected { Ok(unpacked.into()) } else { Err("its data is truncated".to_owned()) }
 }
 
 #[cfg(test)]

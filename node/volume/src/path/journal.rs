@@ -1,5 +1,5 @@
-//! What a copy remembers of writes: which regions may be written, which extents each peer lacks, what is
-//! not on the disks yet. No I/O: [`super::copy`] writes it down.
+//! A replica's bookkeeping of writes: the activity log, each peer's dirty map, and the unflushed writes. No
+//! I/O: [`super::copy`] persists it.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -12,12 +12,12 @@ use tasuki_core::{
     },
 };
 
-/// So many unflushed writes are remembered one by one; older ones only as the extents that they touched.
+/// Unflushed writes that are tracked individually. Older ones are tracked only by their extents.
 const ONE_BY_ONE: usize = 32 * 1024;
-/// When that are so many extents, a flush is made: a lost peer gets all of them again.
+/// Unflushed extents that force a flush, since a lost peer would have to resync all of them.
 const UNFLUSHED_LIMIT: u64 = 1024 * 1024;
 
-/// A write, as long as it may be missing on a disk after a loss of power.
+/// A write that a power loss could still undo.
 #[derive(Clone, Copy, Debug)]
 struct Recent {
     number: u64,
@@ -25,11 +25,11 @@ struct Recent {
     end: u64,
 }
 
-/// Writes that a disk, or a peer's, has perhaps only in its memory.
+/// Writes that a disk, local or remote, may have only in its cache.
 #[derive(Debug, Default)]
 struct Unflushed {
     recent: VecDeque<Recent>,
-    /// What was too much for the list: the extents of all those writes.
+    /// Overflow of `recent`.
     old: Option<Old>,
 }
 
@@ -43,7 +43,7 @@ struct Old {
 impl Unflushed {
     fn push(&mut self, number: u64, (first, end): (u64, u64), extents: u64) {
         if let Some(last) = self.recent.back_mut().filter(|last| last.first <= first && first <= last.end) {
-            // One after the other, or the same again: as one, with the later number.
+            // Merge an adjacent or repeated write, under the later number.
             last.end = last.end.max(end);
             last.number = number;
             return;
@@ -59,7 +59,7 @@ impl Unflushed {
     }
 
     fn flushed(&mut self, through: u64) {
-        // One flush of them all, or they stay: which extent was touched last by which is not known.
+        // Drop them only when all are flushed: which write last touched an extent is not known.
         self.old.take_if(|old| old.through <= through);
         while self.recent.front().is_some_and(|it| it.number <= through) {
             self.recent.pop_front();
@@ -84,43 +84,40 @@ impl Unflushed {
     }
 }
 
-/// What is remembered for one peer.
+/// The bookkeeping for one peer.
 #[derive(Debug)]
 pub struct Leg {
-    /// Who.
     pub server: ServerName,
-    /// What it lacks.
+    /// The extents that it lacks.
     pub map: DirtyMap,
-    /// Writes go there.
+    /// Writes are being sent to it.
     sent: bool,
-    /// Every write up to this one is on its disk, or was recorded.
+    /// Every write up to this number is durable there, or in its dirty map.
     flushed: u64,
     unflushed: Unflushed,
 }
 
-/// All of it.
+/// The bookkeeping of one replica.
 #[derive(Debug)]
 pub struct Journal {
-    /// How the volume is divided.
     pub geometry: Geometry,
-    /// The regions that may be written.
+    /// The activity log: the regions that may be written.
     pub activity: Activity,
-    /// Each peer.
     pub legs: Vec<Leg>,
     /// The last write's number.
     number: u64,
-    /// Writes that the own disk has not finished.
+    /// Writes that the local disk has not completed.
     pending: BTreeSet<u64>,
-    /// Every write up to this one is on the own disk.
+    /// Every write up to this number is durable locally.
     flushed: u64,
     local: Unflushed,
-    /// A rule that a test has taken out.
+    /// A safety rule that a test has disabled.
     #[cfg(feature = "planted")]
     pub planted: Option<super::Planted>,
 }
 
 impl Journal {
-    /// For these peers, with the maps as they were kept.
+    /// For these peers, with their persisted dirty maps.
     pub fn new(geometry: Geometry, peers: Vec<(ServerName, DirtyMap)>) -> Self {
         let leg =
             |(server, map)| Leg { server, map, sent: false, flushed: 0, unflushed: Unflushed::default() };
@@ -137,12 +134,12 @@ impl Journal {
         }
     }
 
-    /// Which leg is whose.
+    /// The index of a peer's leg.
     pub fn slot(&self, server: &ServerName) -> Option<usize> {
         self.legs.iter().position(|leg| leg.server == *server)
     }
 
-    /// Regions that an activity log named: what is in them may differ everywhere.
+    /// Marks the regions of an old activity log dirty for every peer.
     pub fn fold(&mut self, regions: impl IntoIterator<Item = u32>) {
         for region in regions {
             let (first, end) = self.geometry.extents_in(region);
@@ -166,14 +163,14 @@ impl Journal {
         activity.enter(first, end, |region, last| is_settled(legs, geometry, *flushed, region, last))
     }
 
-    /// Lets go what has settled; whether no region is left.
+    /// Removes settled regions from the activity log. Returns whether it is empty.
     pub fn settle(&mut self) -> bool {
         let Self { activity, legs, geometry, flushed, .. } = self;
         activity.settle(|region, last| is_settled(legs, geometry, *flushed, region, last))
     }
 
-    /// A write begins in regions that it has entered: its number. Whoever it is not sent to lacks these
-    /// extents from here on.
+    /// Registers a write in regions that it has entered, and returns its number. Its extents become dirty for
+    /// each peer that it is not sent to.
     pub fn begin(&mut self, extents: (u64, u64), regions: (u32, u32)) -> u64 {
         self.number += 1;
         self.activity.write(regions.0, regions.1, self.number);
@@ -191,7 +188,7 @@ impl Journal {
         self.number
     }
 
-    /// A write by a primary without a disk: only the primary lacks it (R27).
+    /// Registers a write from a diskless primary, which alone lacks it (R27).
     pub fn begin_for(&mut self, slot: usize, extents: (u64, u64), regions: (u32, u32)) -> u64 {
         self.number += 1;
         self.activity.write(regions.0, regions.1, self.number);
@@ -205,7 +202,7 @@ impl Journal {
         self.number
     }
 
-    /// The own disk has it, or never will.
+    /// The local write has completed or failed.
     pub fn local_done(&mut self, number: u64) {
         self.pending.remove(&number);
     }
@@ -215,29 +212,28 @@ impl Journal {
         self.number
     }
 
-    /// Every write up to this one has been finished by the own disk: what a flush that begins now
-    /// covers.
+    /// The number up to which all local writes have completed, and which a flush would cover now.
     pub fn finished(&self) -> u64 {
         self.pending.first().map_or(self.number, |first| first - 1)
     }
 
-    /// Everything that was written up to this one is on the own disk.
+    /// Whether all writes up to `number` are durable locally.
     pub fn is_flushed(&self, number: u64) -> bool {
         self.flushed >= number
     }
 
-    /// A flush of the own disk has ended.
+    /// Records a completed local flush.
     pub fn local_flushed(&mut self, through: u64) {
         self.flushed = self.flushed.max(through);
         self.local.flushed(through);
     }
 
-    /// Extents that the own disk may lose when it fails.
+    /// The extents that the local disk may lose if it fails.
     pub fn local_unflushed(&self) -> Vec<(u64, u64)> {
         self.local.spans()
     }
 
-    /// From the next write on they go to this peer.
+    /// Starts sending writes to this peer.
     pub fn join(&mut self, slot: usize) {
         if let Some(leg) = self.legs.get_mut(slot) {
             leg.sent = true;
@@ -245,7 +241,7 @@ impl Journal {
         }
     }
 
-    /// Writes go there no more. What it has perhaps not on its disk it lacks (R29).
+    /// Stops sending writes to this peer. Its unflushed writes become dirty (R29).
     pub fn part(&mut self, slot: usize) {
         #[cfg(feature = "planted")]
         let forget = self.planted == Some(super::Planted::R29ForgetUnflushed);
@@ -263,7 +259,7 @@ impl Journal {
         }
     }
 
-    /// It has everything up to this write on its disk.
+    /// Records that the peer has flushed all writes up to `through`.
     pub fn peer_flushed(&mut self, slot: usize, through: u64) {
         if let Some(leg) = self.legs.get_mut(slot) {
             leg.flushed = leg.flushed.max(through);
@@ -271,13 +267,13 @@ impl Journal {
         }
     }
 
-    /// Too much is unflushed to be remembered for long.
+    /// Whether too many extents are unflushed.
     pub fn needs_flush(&self) -> bool {
         self.local.is_much() || self.legs.iter().any(|leg| leg.unflushed.is_much())
     }
 }
 
-/// Everything written in a region up to that write is on every disk, or recorded durably (R29).
+/// Whether a region's writes up to `last` are durable on every disk, or durably marked dirty (R29).
 fn is_settled(legs: &[Leg], geometry: &Geometry, flushed: u64, region: u32, last: u64) -> bool {
     let (first, end) = geometry.extents_in(region);
     flushed >= last && legs.iter().all(|leg| leg.flushed >= last && leg.map.is_kept(first, end))

@@ -1,10 +1,10 @@
-//! What another server's copy lacks, as far as this one knows.
+//! Lists the extents that another replica lacks, according to the local dirty map.
 
 use tasuki_core::ids::ServerName;
 
 use super::copy::Copy;
 
-/// The spans of extents that the own map for a server names, in order.
+/// The spans of extents in the dirty map for `server`, in order.
 pub fn lacking(copy: &Copy, server: &ServerName) -> Vec<(u64, u64)> {
     let journal = copy.journal();
     let mut spans = Vec::new();

@@ -1,27 +1,27 @@
-//! The data path of one volume on one server: both legs of a write on a primary, the receiver on a
-//! secondary, resync and check.
+//! The data path of one volume on one server: the local and remote legs of a write on a primary, the receiver
+//! on a secondary, resync and verification.
 //!
 //! ```text
-//!  export, device ──► Door ──► primary: hold the range, log the region (R29), then both legs
-//!                                 │ own disk                    │ session ──► stream ──► receiver
+//!  export, device ──► handle ──► primary: lock the range, log the region (R29), then both legs
+//!                                 │ local disk                  │ session ──► stream ──► receiver
 //!                                 ▼                             ▼                          ▼
 //!                              copy.rs ◄── journal.rs      Done, Flushed ◄──────────── copy.rs there
 //! ```
 //!
-//! | module | what |
+//! | module | purpose |
 //! |---|---|
-//! | [`volume`] | the handle: what the actors ask for |
-//! | [`options`], [`events`] | settings; what it says, and how it is |
-//! | [`frame`], [`stream`] | what primary and secondary say to each other, and what carries it |
-//! | [`copy`], [`journal`] | the own disk, and what is remembered of writes |
-//! | `primary` | requests, flights, flushes, sessions with peers |
-//! | `secondary` | who is let in, and what is done with frames |
-//! | `resync` | copying what a peer lacks, and comparing |
-//! | `work` | what runs on the thread, and its end when something panics |
-//! | `ranges` | overlapping writes wait for each other |
+//! | [`volume`] | the interface for the actors |
+//! | [`options`], [`events`] | settings; events and status |
+//! | [`frame`], [`stream`] | the replication protocol, and its transport |
+//! | [`copy`], [`journal`] | the local disk, and the bookkeeping of writes |
+//! | `primary` | requests, writes in flight, flushes, sessions with peers |
+//! | `secondary` | admitting primaries, and applying their frames |
+//! | `resync` | resync and verification |
+//! | `work` | tasks on the volume's thread, and their panics |
+//! | `ranges` | range locks for overlapping writes |
 //!
-//! A primary's path runs on a thread of its own. Nothing of it waits for an actor: a write whose peer is
-//! required and away is not answered until the mode is changed from outside.
+//! A primary's path runs on its own thread, and never waits for an actor. A write to a required peer that is
+//! unreachable stays unacknowledged until the caller changes that peer's mode.
 
 pub mod copy;
 pub mod frame;

@@ -1,4 +1,4 @@
-//! The settings of a volume's data path, and what its parts share.
+//! The settings of a volume's data path, and the state that its parts share.
 
 use std::{
     path::PathBuf,
@@ -18,31 +18,29 @@ use tokio::sync::mpsc;
 
 use super::events::{PeerView, VolumeCounters, VolumeEvent};
 
-/// The settings.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// A peer that does not answer for so long is reported as slow; zero: never.
+    /// A peer that does not answer for this long is reported as slow. Zero means never.
     pub peer_timeout: Duration,
-    /// Where it is zero, a peer that does not answer for so long is reported as one that is waited for.
+    /// With a zero `peer_timeout`: a peer that does not answer for this long is reported as awaited.
     pub awaited: Duration,
-    /// A resync copies at least so many bytes a second.
+    /// The minimum resync rate, in bytes per second.
     pub resync_floor: u64,
-    /// And at most so many; zero for no limit.
+    /// The maximum resync rate, in bytes per second. Zero means no limit.
     pub resync_ceiling: u64,
-    /// How frames are made smaller.
     pub compression: Compression,
-    /// The versions of the frames that are spoken.
+    /// The supported protocol versions.
     pub wires: Wires,
-    /// Where what only a loser has is saved before it is overwritten.
+    /// The directory where the losing replica of a split brain is saved before it is overwritten.
     pub saved: PathBuf,
-    /// Bytes of requests under way, at most.
+    /// Maximum bytes of requests in flight.
     pub in_flight: usize,
-    /// Between two calls to a peer.
+    /// Pause between connection attempts to a peer.
     pub redial: Duration,
-    /// A rule that a test takes out.
+    /// A safety rule that a test disables.
     #[cfg(feature = "planted")]
     pub planted: Option<Planted>,
-    /// So many regions are in the activity log at most: fewer, where a test fills it.
+    /// Capacity of the activity log, in regions. Tests reduce it to fill the log.
     #[cfg(feature = "planted")]
     pub slots: usize,
 }
@@ -67,36 +65,36 @@ impl Default for Options {
     }
 }
 
-/// A rule that a test takes out, to see whether anybody notices.
+/// An injected bug that disables one safety rule, to check that a test notices.
 #[cfg(feature = "planted")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Planted {
-    /// R26: a peer counts as in step although its stream has ended.
+    /// R26: a peer counts as in sync although its stream has ended.
     R26Blind,
-    /// R27: what a primary without a disk lacks is not recorded.
+    /// R27: the extents that a diskless primary lacks are not recorded.
     R27NoRecord,
-    /// R29: legs are sent before the log names the region.
+    /// R29: writes start before their region is in the activity log.
     R29NoLog,
-    /// R29: a region leaves a full log before what was written in it is on every disk.
+    /// R29: a region is evicted from a full log before its writes are durable on every disk.
     R29LeavesEarly,
-    /// R29: what a lost peer had not flushed is forgotten.
+    /// R29: a lost peer's unflushed writes are forgotten.
     R29ForgetUnflushed,
     /// R30: only the source's map is copied.
     R30NoUnion,
-    /// R30: a block of a resync and a write to the same place do not exclude each other.
+    /// R30: resync blocks and writes to the same range do not exclude each other.
     R30NoExclusion,
     /// R31: an older primary's stream is not ended.
     R31OlderFrames,
-    /// R32: a flush is answered when the own disk has it.
+    /// R32: a flush completes after the local flush alone.
     R32OwnOnly,
-    /// R33: a write is answered when it was sent to the peer.
+    /// R33: a write is acknowledged as soon as it is sent to the peer.
     R33Early,
-    /// R34: what waits stays waiting when the volume stands down.
+    /// R34: pending requests keep waiting when the volume stands down.
     R34Waits,
 }
 
 impl Options {
-    /// Whether a rule is taken out.
+    /// Whether a test has disabled this rule.
     #[cfg(feature = "planted")]
     #[must_use]
     pub fn lacks(&self, rule: Planted) -> bool {
@@ -104,7 +102,7 @@ impl Options {
     }
 }
 
-/// Whether a rule is taken out by a test: `lacks!(options, R29NoLog)`.
+/// Whether a test has disabled a rule: `lacks!(options, R29NoLog)`.
 macro_rules! lacks {
     ($options:expr, $rule:ident) => {{
         #[cfg(feature = "planted")]
@@ -116,51 +114,47 @@ macro_rules! lacks {
 }
 pub(super) use lacks;
 
-/// What all parts of one volume share.
+/// State shared by all parts of one volume.
 pub struct Shared {
-    /// The settings.
     pub options: Options,
-    /// What it says.
+    /// Events for the volume's owner.
     pub events: mpsc::UnboundedSender<VolumeEvent>,
-    /// What went through it.
     pub counters: Counters,
     status: Mutex<Status>,
 }
 
-/// How the volume is, for tables.
+/// The volume's state, for status output.
 #[derive(Clone, Debug, Default)]
 pub struct Status {
-    /// It is primary under this epoch.
+    /// The epoch under which it is primary.
     pub primary: Option<Epoch>,
-    /// Its disk has failed.
+    /// Why its disk failed.
     pub disk_failed: Option<String>,
     /// Peers, as a primary sees them.
     pub peers: Vec<PeerView>,
-    /// As a secondary: who is let in, and whether it copies to here.
+    /// On a secondary: the connected primary, and whether it is resyncing this replica.
     pub source: Option<(ServerName, bool)>,
-    /// Writes wait for a decision.
+    /// Writes are blocked until the cluster decides.
     pub frozen: bool,
 }
 
 impl Shared {
-    /// With these settings.
     pub fn new(options: Options, events: mpsc::UnboundedSender<VolumeEvent>) -> Self {
         Self { options, events, counters: Counters::default(), status: Mutex::default() }
     }
 
-    /// Says something; nobody need listen.
+    /// Emits an event, even if the receiver is gone.
     pub fn tell(&self, event: VolumeEvent) {
         tracing::debug!(?event, "volume");
         let _nobody_listens_any_more = self.events.send(event);
     }
 
-    /// How it is.
+    /// Locks the status.
     pub fn status(&self) -> MutexGuard<'_, Status> {
         self.status.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// Counters.
 #[derive(Debug, Default)]
 pub struct Counters {
     pub reads: AtomicU64,
@@ -172,12 +166,10 @@ pub struct Counters {
 }
 
 impl Counters {
-    /// Adds.
     pub fn add(counter: &AtomicU64, more: u64) {
         counter.fetch_add(more, Ordering::Relaxed);
     }
 
-    /// As they are.
     pub fn read(&self) -> VolumeCounters {
         let get = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         VolumeCounters {

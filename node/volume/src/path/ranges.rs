@@ -1,11 +1,11 @@
-//! Writes that overlap wait for each other: in whatever order their legs arrive, both copies end up
-//! with the same. A block of a resync and a write to the same place exclude each other too (R30).
+//! Byte-range locks. Overlapping writes wait for each other, so that both replicas end up equal in whatever
+//! order the legs arrive. Resync blocks and writes exclude each other in the same way (R30).
 
 use std::{cell::RefCell, collections::BTreeMap, rc::Rc};
 
 use tokio::sync::oneshot;
 
-/// Spans that are in use, each by one.
+/// A table of exclusive range locks.
 #[derive(Clone, Default)]
 pub struct Ranges(Rc<RefCell<Inner>>);
 
@@ -13,11 +13,11 @@ pub struct Ranges(Rc<RefCell<Inner>>);
 struct Inner {
     /// Start to end; they do not overlap.
     held: BTreeMap<u64, u64>,
-    /// Who waits, in order: nobody passes one that waits for the same place.
+    /// In arrival order. A waiter never overtakes an earlier one that overlaps it.
     waiting: Vec<(u64, u64, oneshot::Sender<Held>)>,
 }
 
-/// A span in use, until it is dropped.
+/// A locked range, released on drop.
 pub struct Held {
     ranges: Ranges,
     start: u64,
@@ -30,7 +30,7 @@ impl Inner {
 }
 
 impl Ranges {
-    /// Waits until nobody uses any of the bytes from `start` up to, not including, `end`.
+    /// Locks the bytes `start..end`.
     pub async fn hold(&self, start: u64, end: u64) -> Held {
         if let Some(held) = self.try_hold(start, end) {
             return held;
@@ -39,12 +39,12 @@ impl Ranges {
         self.0.borrow_mut().waiting.push((start, end, given));
         match wait.await {
             Ok(held) => held,
-            // Who gives it drops the sender only with the table itself, which `self` keeps.
+            // Unreachable: the sender is dropped only with the table, which `self` keeps alive.
             Err(_) => std::future::pending().await,
         }
     }
 
-    /// The same, if nobody has to be waited for.
+    /// The same, without waiting.
     #[must_use]
     pub fn try_hold(&self, start: u64, end: u64) -> Option<Held> {
         let mut inner = self.0.borrow_mut();
@@ -80,7 +80,7 @@ impl Drop for Held {
         }
         drop(inner);
         for (start, to) in given {
-            // One that does not wait any more drops it, which gives it to the next.
+            // If the waiter is gone, the lock is dropped and passes to the next.
             drop(to.send(Held { ranges: self.ranges.clone(), start }));
         }
     }

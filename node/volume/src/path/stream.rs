@@ -1,6 +1,5 @@
-//! A stream between two servers, as the data path sees it: packets both ways, in order, none twice.
-//! What carries them is given from outside; in memory and over plain TCP they are carried here, for
-//! tests and measurements.
+//! The data path's transport: an ordered, reliable, bidirectional packet stream between two servers. The
+//! caller supplies the implementation. The in-memory and plain TCP ones here are for tests and benchmarks.
 
 use std::{net::SocketAddr, sync::Arc};
 
@@ -15,12 +14,12 @@ use tokio::{
 
 use super::frame::FRAME_LIMIT;
 
-/// A frame, written down: see [`super::frame::encode`].
+/// An encoded frame: see [`super::frame::encode`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Packet {
-    /// What it says, with its checksum.
+    /// The header, with the checksum.
     pub header: Bytes,
-    /// The data that belongs to it, at most [`FRAME_LIMIT`].
+    /// At most [`FRAME_LIMIT`] bytes.
     pub data: Bytes,
 }
 
@@ -29,26 +28,24 @@ pub struct Packet {
 #[error("{0}")]
 pub struct StreamEnded(pub String);
 
-/// One end's way out.
+/// The sending half of a stream.
 #[async_trait]
 pub trait PacketSink: Send {
-    /// Sends these in order; returns when more may be given, not when they arrived. `packets` is empty
-    /// afterwards.
+    /// Sends the packets in order, and empties `packets`. Returns when more can be sent, not when they have
+    /// arrived.
     async fn send(&mut self, packets: &mut Vec<Packet>) -> Result<(), StreamEnded>;
 }
 
-/// One end's way in.
+/// The receiving half of a stream.
 #[async_trait]
 pub trait PacketSource: Send {
-    /// The next packet. May be dropped while it waits without losing anything.
+    /// The next packet. Cancel-safe.
     async fn next(&mut self) -> Result<Packet, StreamEnded>;
 }
 
-/// Both ways.
+/// Both halves of a stream.
 pub struct Duplex {
-    /// Out.
     pub sink: Box<dyn PacketSink>,
-    /// In.
     pub source: Box<dyn PacketSource>,
 }
 
@@ -65,7 +62,7 @@ pub trait Dialer: Send + Sync + 'static {
     ) -> Result<Duplex, StreamEnded>;
 }
 
-/// Two ends of a stream in memory, with room for so many packets each way.
+/// Both ends of an in-memory stream that buffers `room` packets each way.
 #[must_use]
 pub fn memory(room: usize) -> (Duplex, Duplex) {
     let (one_out, other_in) = mpsc::channel(room);
@@ -152,7 +149,7 @@ impl PacketSink for TcpSink {
             let mut sent =
                 self.write.write_vectored(&slices).await.map_err(|why| StreamEnded(why.to_string()))?;
             if sent == 0 {
-                return Err(StreamEnded("nothing can be written".to_owned()));
+                return Err(StreamEnded("the connection accepts no more data".to_owned()));
             }
             while let Some(first) = left.first_mut() {
                 let part = sent.min(first.len());
@@ -176,7 +173,7 @@ impl TcpSource {
             |at: usize| u32::from_le_bytes([sizes[at], sizes[at + 1], sizes[at + 2], sizes[at + 3]]) as usize;
         let (header, data) = (size(0), size(4));
         if header > HEADER_LIMIT || data > FRAME_LIMIT {
-            return Err(StreamEnded(format!("a packet of {header} and {data} bytes")));
+            return Err(StreamEnded(format!("oversized packet: {header} header bytes, {data} data bytes")));
         }
         let whole = 8 + header + data;
         if self.buffer.len() < whole {

@@ -1,5 +1,5 @@
-//! The handle of a volume's data path. Whatever is asked of the primary's side runs on the volume's own
-//! thread; what it is asked to begin ends in a [`VolumeEvent`].
+//! The handle of a volume's data path. Calls to the primary's side run on the volume's thread, and the
+//! operations that they start end in a [`VolumeEvent`].
 
 use std::{collections::BTreeSet, future::Future, net::SocketAddr, pin::Pin, rc::Rc, sync::Arc, thread};
 
@@ -34,22 +34,22 @@ use crate::block::{Door, Size};
 type Order = Box<dyn FnOnce(Rc<Engine>) + Send>;
 type Local<T> = Pin<Box<dyn Future<Output = T>>>;
 
-/// Requests that wait at the door.
+/// Capacity of each request queue.
 const DOOR: usize = 1024;
 
-/// Why the data path did not do something.
+/// Why a call to the data path failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PathError {
     /// The disk failed.
     #[error("{0}")]
     Disk(String),
-    /// It needs a peer, and that is not there.
+    /// It needs a peer that is unavailable.
     #[error("{0}")]
     Peer(String),
-    /// This server is not configured to keep a copy.
-    #[error("{0} keeps no copy of this volume")]
+    /// That server is not configured to have a replica.
+    #[error("{0} has no replica of this volume")]
     Stranger(ServerName),
-    /// It has ended.
+    /// The volume's thread has ended.
     #[error("the data path of this volume has ended")]
     Ended,
 }
@@ -69,11 +69,10 @@ pub struct Volume {
 }
 
 impl Volume {
-    /// Opens a copy as a secondary; a thread of its own begins. `peers` are the other servers with a
-    /// copy.
+    /// Opens a replica as a secondary, and starts its thread. `peers` are the other servers with a replica.
     ///
     /// # Errors
-    /// When the management area or the thread fails.
+    /// If the management area fails, or the thread cannot be started.
     pub fn open(
         data: Arc<dyn Area>,
         management: Management,
@@ -104,7 +103,7 @@ impl Volume {
         Ok((Arc::new(Self { copy, shared, gate, orders }), events))
     }
 
-    /// What the management area says of the copy; a disk that failed since is `Failed`.
+    /// The replica's state according to its management area, or `Failed` if its disk has failed since.
     #[must_use]
     pub fn copy(&self) -> LocalCopy {
         let mut copy = self.copy.local();
@@ -132,27 +131,25 @@ impl Volume {
         wait.await.map_err(|_| PathError::Ended)
     }
 
-    /// Runs something on the volume's thread: an export, which then needs no other thread to reach the
-    /// door.
+    /// Runs a future on the volume's thread, such as an export, whose requests then never change threads.
     pub fn spawn(&self, what: impl FnOnce() -> Local<()> + Send + 'static) {
         self.order(move |_| {
             work::work(what());
         });
     }
 
-    /// Ends every stream of an older epoch, finishes or drops what it had sent, and keeps the epoch
-    /// durably (R31).
+    /// Ends any stream of an older epoch, applies or drops its frames, and stores the epoch durably (R31).
     ///
     /// # Errors
-    /// When the management area fails.
+    /// If the management area fails.
     pub async fn store_epoch(&self, epoch: Epoch) -> Result<(), PathError> {
         Ok(self.gate.store_epoch(epoch).await?)
     }
 
-    /// The copy is of a new generation, durably unless its disk has failed.
+    /// Starts a new generation, durably unless the disk has failed.
     ///
     /// # Errors
-    /// When the management area fails.
+    /// If the management area fails.
     pub async fn store_step(&self, generation: Generation, by: &ServerName) -> Result<(), PathError> {
         let by = by.clone();
         let stored =
@@ -160,11 +157,11 @@ impl Volume {
         Ok(stored.await??)
     }
 
-    /// Where the own disk has failed: remembers that, until an operator says that it is in order again. To
-    /// be called when the registry counts on this copy no more.
+    /// Persists a local disk failure, until an operator clears it. Call it once the registry no longer relies
+    /// on this replica.
     ///
     /// # Errors
-    /// When the management area fails too.
+    /// If the management area fails too.
     pub async fn remember_failure(&self) -> Result<(), PathError> {
         let failed = self.shared.status().disk_failed.clone();
         if let Some(why) = failed {
@@ -173,16 +170,16 @@ impl Volume {
         Ok(())
     }
 
-    /// This server is primary from here on: its activity log is kept, requests are answered. One that is
-    /// primary already goes on under the newer epoch.
+    /// Becomes primary: maintains the activity log, and serves requests. A current primary continues under
+    /// the newer epoch.
     ///
     /// # Errors
-    /// When the disk fails.
+    /// If the disk fails.
     pub async fn become_primary(&self, epoch: Epoch) -> Result<(), PathError> {
         Ok(self.ask(move |engine| async move { engine.begin(epoch).await }.boxed_local()).await??)
     }
 
-    /// Calls a peer again and again until `disconnect`.
+    /// Connects to a peer, and reconnects until `disconnect`.
     pub fn connect(&self, peer: &ServerName, at: &[SocketAddr], epoch: Epoch) {
         let (peer, at) = (peer.clone(), at.to_vec());
         self.order(move |engine| {
@@ -192,7 +189,7 @@ impl Volume {
         });
     }
 
-    /// Ends the stream, and calls no more.
+    /// Ends the stream, and stops reconnecting.
     pub fn disconnect(&self, peer: &ServerName) {
         self.with(peer, |engine, slot| engine.disconnect(slot));
     }
@@ -206,9 +203,9 @@ impl Volume {
         });
     }
 
-    /// How writes treat a peer from now on. For `Required`: `true` only when the peer is in step: its
-    /// stream stands, it has adopted this copy's lineage, and its dirty map is empty. Only then may
-    /// "UpToDate" be proposed (R26). Nothing is sent on a new stream before this.
+    /// Sets a peer's mode. For `Required`, returns `true` only if the peer is in sync: connected, with this
+    /// replica's history and an empty dirty map. Only then may "UpToDate" be proposed (R26). Nothing is sent
+    /// on a new stream before this call.
     pub async fn set_peer(&self, peer: &ServerName, mode: PeerMode) -> bool {
         let peer = peer.clone();
         let set = self.ask(move |engine| {
@@ -223,33 +220,32 @@ impl Volume {
         set.await.unwrap_or(false)
     }
 
-    /// Begins a resync (R30). Writes go to the target once it has said that it is `Inconsistent`.
+    /// Starts a resync (R30). Writes go to the target once it has confirmed that it is `Inconsistent`.
     pub fn start_resync(&self, peer: &ServerName, full: bool, save: bool) {
         self.with(peer, move |engine, slot| engine.start_resync(slot, full, save));
     }
 
-    /// Lets it rest or go on.
+    /// Pauses or resumes a resync.
     pub fn pause_resync(&self, peer: &ServerName, rest: bool) {
         self.with(peer, move |engine, slot| engine.pause_resync(slot, rest));
     }
 
-    /// Ends it; what it did not copy stays in the maps.
+    /// Stops a resync. The extents that it did not copy stay dirty.
     pub fn stop_resync(&self, peer: &ServerName) {
         self.with(peer, |engine, slot| engine.stop_work(slot));
     }
 
-    /// Compares the copies beside running writes; with `repair`, what differs is copied by the next
-    /// resync.
+    /// Compares the replicas while writes continue. With `repair`, the next resync copies the differences.
     pub fn verify(&self, peer: &ServerName, repair: bool) {
         self.with(peer, move |engine, slot| engine.verify(slot, repair));
     }
 
-    /// Ends the checks of copies that are under way: each says so with `Verified`.
+    /// Stops the running verifications. Each ends with `Verified`.
     pub fn stop_verify(&self) {
         self.order(|engine| engine.stop_verify());
     }
 
-    /// What a peer lacks, as far as this copy knows: offsets and lengths in bytes, in order.
+    /// A peer's dirty ranges: offsets and lengths in bytes, in order.
     #[must_use]
     pub fn lacks(&self, peer: &ServerName) -> Vec<(u64, u64)> {
         let geometry = self.copy.geometry();
@@ -258,7 +254,7 @@ impl Volume {
         spans.map(|(first, end)| (bytes(first), bytes(end) - bytes(first))).collect()
     }
 
-    /// A door for exports and devices. Requests wait until this server is primary.
+    /// A handle for exports and devices. Requests wait until this server is primary.
     #[must_use]
     pub fn door(&self) -> Door {
         let (requests, incoming) = mpsc::channel(DOOR);
@@ -268,20 +264,19 @@ impl Volume {
         Door { size: Size::of(self.copy.geometry().size), block: SMALLEST_EXTENT as u32, requests }
     }
 
-    /// Makes the volume as large as the smallest of the data areas that take part; its size then, in
-    /// bytes. Exports and devices are to be told.
+    /// Grows the volume to the smallest data area in use, and returns its size in bytes. The caller must
+    /// resize the exports and devices.
     ///
     /// # Errors
-    /// It is not open here, waits for a peer, is being copied, or a disk fails.
+    /// If it is not primary here, waits for a peer, is resyncing or verifying, or a disk fails.
     pub async fn resize(&self) -> Result<u64, PathError> {
         self.ask(|engine| async move { engine.resize().await }.boxed_local()).await?
     }
 
-    /// Everything that was asked for is answered, and on both disks. To be called when exports and
-    /// devices are away.
+    /// Waits for all requests, and flushes both disks. Call it after the exports and devices are gone.
     ///
     /// # Errors
-    /// When a disk failed.
+    /// If a disk failed.
     pub async fn quiet(&self) -> Result<(), PathError> {
         let quiet = self.ask(|engine| {
             async move {
@@ -293,10 +288,10 @@ impl Volume {
         quiet.await?.map_err(|why| PathError::Disk(why.to_string()))
     }
 
-    /// Goes on without the own disk: reads and writes go through this peer (R27).
+    /// Continues without the local disk: reads and writes go through this peer (R27).
     ///
     /// # Errors
-    /// When its stream does not stand.
+    /// If the peer is not connected.
     pub async fn go_diskless(&self, through: &ServerName) -> Result<(), PathError> {
         let peer = through.clone();
         let gone = self.ask(move |engine| {
@@ -311,21 +306,21 @@ impl Volume {
         gone.await?
     }
 
-    /// Fails what is in flight and what comes (R34).
+    /// Fails all pending and future requests (R34).
     pub fn fail_io(&self) {
         self.order(|engine| engine.fail());
     }
 
-    /// This server is no primary any more: peers are let go, maps are durable, the activity log is empty
-    /// where both legs have been flushed.
+    /// Stops being primary: disconnects the peers, persists the dirty maps, and empties the activity log if
+    /// both legs are flushed.
     ///
     /// # Errors
-    /// When the disk fails.
+    /// If the disk fails.
     pub async fn become_secondary(&self) -> Result<(), PathError> {
         Ok(self.ask(|engine| async move { engine.end().await }.boxed_local()).await??)
     }
 
-    /// Answers a primary, and serves it until its stream ends. To be run where the stream is.
+    /// Answers a primary's handshake, and serves it until its stream ends. Run it on the stream's runtime.
     pub async fn accept(&self, hello: Hello, duplex: Duplex) -> StreamEnded {
         let orders = self.orders.clone();
         let overthrow = move || {
@@ -345,7 +340,7 @@ impl Volume {
         self.gate.accept(hello, duplex, overthrow).await
     }
 
-    /// Serves the stream of a resync beside the one that this primary has; see [`Self::accept`].
+    /// Serves a primary's resync stream; see [`Self::accept`].
     pub(super) async fn accept_beside(
         &self,
         primary: &ServerName,
@@ -356,20 +351,20 @@ impl Volume {
         self.gate.accept_beside(primary, epoch, token, duplex).await
     }
 
-    /// Whether the data path's thread answers. Waits for it as long as it takes.
+    /// Pings the volume's thread, without a timeout.
     ///
     /// # Errors
-    /// When it has ended.
+    /// If it has ended.
     pub async fn answers(&self) -> Result<(), PathError> {
         self.ask(|_| async {}.boxed_local()).await
     }
 
-    /// No primary is answered any more.
+    /// Stops accepting primaries.
     pub async fn close(&self) {
         self.gate.close().await;
     }
 
-    /// How it is.
+    /// The volume's current status.
     #[must_use]
     pub fn view(&self) -> VolumeView {
         let status = self.shared.status().clone();
@@ -399,7 +394,7 @@ impl Volume {
             size: copy.geometry.size,
             epoch: copy.epoch,
             generation: copy.history.generation(),
-            device: None, // who makes them knows
+            device: None, // filled in by the caller
             export: None,
             frozen: status.frozen,
             peers,

@@ -1,5 +1,5 @@
-//! Work on a volume's own thread. What panics there leaves things half done: that data path is not to be
-//! trusted any more, and ends as if its process had; the copy is opened again from what is on the disk.
+//! Runs tasks on a volume's thread. A panic there may leave state half updated, so the data path ends as if
+//! its process had crashed, and the replica is reopened from disk.
 
 use std::{
     any::Any,
@@ -22,7 +22,7 @@ struct Broken {
     waits: Option<Waker>,
 }
 
-/// Begins something beside what runs.
+/// Spawns a local task, and catches its panic.
 pub(super) fn work(what: impl Future<Output = ()> + 'static) -> JoinHandle<()> {
     spawn_local(async move {
         if let Err(panic) = AssertUnwindSafe(what).catch_unwind().await {
@@ -31,7 +31,7 @@ pub(super) fn work(what: impl Future<Output = ()> + 'static) -> JoinHandle<()> {
     })
 }
 
-/// Does something at once.
+/// Runs a closure now, and catches its panic.
 pub(super) fn now(what: impl FnOnce()) {
     if let Err(panic) = std::panic::catch_unwind(AssertUnwindSafe(what)) {
         tell(panic.as_ref());
@@ -50,7 +50,7 @@ fn tell(panic: &(dyn Any + Send)) {
     }
 }
 
-/// Waits until something on this thread has panicked; what it said.
+/// Waits for a panic on this thread, and returns its message.
 pub(super) async fn broken() -> String {
     poll_fn(|context| {
         BROKEN.with_borrow_mut(|broken| match broken.why.take() {

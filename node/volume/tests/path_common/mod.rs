@@ -1,5 +1,5 @@
-//! Two servers with their copies in memory, a cable between them, and the decisions that the mirror's
-//! machine makes, in their shortest form.
+//! Test fixture: two servers with in-memory replicas, a link between them, and a minimal version of the
+//! mirror's decisions.
 #![allow(dead_code, clippy::unwrap_used)]
 
 pub mod walk;

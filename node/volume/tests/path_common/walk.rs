@@ -1,4 +1,4 @@
-//! A walk over the real data path, step by step, and what a client knows of the blocks that it wrote.
+//! The steps of a random walk over the real data path, and the client's model of the blocks that it wrote.
 #![allow(dead_code, clippy::unwrap_used)]
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};

@@ -1,6 +1,5 @@
-//! Counts what the process has allocated, for tests of bounds: an allocator that asks the system's for
-//! everything and adds up. `GlobalAlloc` is an unsafe trait, so there is `unsafe` here: each function
-//! hands its arguments on unchanged, and so keeps whatever its caller has promised.
+//! A counting wrapper around the system allocator, for tests of memory bounds. `GlobalAlloc` is an unsafe
+//! trait. Each function forwards its arguments unchanged, so its caller's guarantees still hold.
 #![allow(unsafe_code)]
 
 use std::{

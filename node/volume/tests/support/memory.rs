@@ -1,5 +1,5 @@
-//! A volume in memory, for tests of what stands in front of one: counts, fails and freezes on demand,
-//! and answers side by side.
+//! An in-memory volume for testing exports and devices. It counts requests, serves them concurrently, and
+//! fails or freezes on demand.
 
 #![allow(dead_code)] // each test uses a part of it
 

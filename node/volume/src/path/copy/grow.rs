@@ -1,8 +1,7 @@
-//! A copy of another size.
+//! Resizes a replica.
 //!
-//! What is new is zeroes on every copy before anybody can read it, so nothing of it has to be copied.
-//! The management area comes last: power lost before leaves a volume of the size before, whose data
-//! area is longer.
+//! The new range is zeroed on every replica before it can be read, so it needs no resync. The management area
+//! is updated last: an earlier power loss leaves a volume of the old size in a longer data area.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -12,13 +11,12 @@ use tokio::task::spawn_blocking;
 use super::{Copy, DiskError};
 
 impl Copy {
-    /// The volume has this geometry from here on, durably. Nobody writes meanwhile; what is between the
-    /// size before and a larger one is made zeroes.
+    /// Durably changes the geometry, and zeroes any new range. No write may be in flight.
     ///
     /// # Errors
-    /// When the disk fails, or the data area is shorter.
+    /// If the disk fails, or the data area is too short.
     pub async fn resize(self: &Arc<Self>, geometry: Geometry) -> Result<(), DiskError> {
-        // In a task of its own: it is seen to its end also when who asked goes away.
+        // In its own task, so that it completes even if the caller is cancelled.
         let copy = self.clone();
         tokio::spawn(async move { copy.resize_here(geometry).await }).await?
     }
@@ -40,7 +38,7 @@ impl Copy {
             });
             let room = room.await??;
             if room < geometry.size {
-                let why = format!("the data area has {room} bytes, the volume is to have {}", geometry.size);
+                let why = format!("the data area has {room} bytes, but the volume needs {}", geometry.size);
                 return Err(DiskError { why, full: true });
             }
         }
@@ -62,7 +60,7 @@ impl Copy {
     }
 }
 
-/// The same bytes, in extents of another size; nothing beyond the end.
+/// Converts a dirty map to another extent size, dropping anything beyond the end.
 fn converted(map: &DirtyMap, before: Geometry, geometry: Geometry) -> DirtyMap {
     let mut converted = DirtyMap::new(geometry.extents());
     let mut from = 0;

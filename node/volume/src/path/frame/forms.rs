@@ -1,5 +1,5 @@
-//! The bytes of every frame, as programs that are in use read them; and greetings between this program
-//! and one that knows of the first version only.
+//! Pins the bytes of every frame that released versions read, and tests the handshake with a peer that has
+//! only protocol version 1.
 #![allow(clippy::unwrap_used)]
 
 use std::fmt::Write as _;
@@ -16,8 +16,8 @@ use tasuki_core::{
 
 use super::*;
 
-/// Every frame of version 1: its word, and its bytes. A line is never changed: programs that read it are
-/// in use. What is new gets a line here, and its version in [`Body::since`].
+/// Every frame of version 1: its name and its bytes. Never change a line, since released versions read it. A
+/// new frame gets a line here, and its version in [`Body::since`].
 const FORMS: &str = "\
 Hello 00046c696e650464617461046b696b690480804080200102046c616c610101
 Write 01802001

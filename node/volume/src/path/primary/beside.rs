@@ -1,7 +1,7 @@
-//! The stream beside a session's first one: what a resync sends does not stand before writes there.
+//! Opens a session's second stream, which keeps resync traffic from delaying writes.
 //!
-//! It is opened when the first resync of a session begins, ends with the session, and ends it. A peer
-//! that knows of no such stream, or cannot be reached a second time, gets blocks behind the writes.
+//! It is opened at the session's first resync, and the end of either stream ends both. If the peer does not
+//! support it or cannot be reached again, resync blocks queue behind the writes on the first stream.
 
 use std::net::SocketAddr;
 
@@ -16,7 +16,7 @@ use crate::path::{
 };
 
 impl Engine {
-    /// Opens it when it is wanted, and keeps it until it ends.
+    /// Opens the resync stream on request, and runs it until it ends.
     pub async fn keep_beside(&self, peer: &ServerName, session: &Session, at: &[SocketAddr]) -> StreamEnded {
         let (mut duplex, lane) = loop {
             let wish = session.wished().await;
@@ -24,7 +24,7 @@ impl Engine {
                 Ok(duplex) => break (duplex, session.begin_beside()),
                 Err(why) => {
                     let volume = &self.copy.volume;
-                    tracing::warn!(%volume, %peer, %why, "blocks of a resync go behind the writes");
+                    tracing::warn!(%volume, %peer, %why, "no separate resync stream; resync blocks share the stream of the writes");
                 }
             }
         };
@@ -53,10 +53,12 @@ impl Engine {
             let answer = duplex.source.next().await?;
             match decode(answer) {
                 Ok(Frame { body: Body::Answer { of: 1 }, number: 1, .. }) => Ok(duplex),
-                Ok(_) => Err(StreamEnded("the answer to a second greeting was something else".to_owned())),
+                Ok(_) => Err(StreamEnded("unexpected reply to the resync stream's handshake".to_owned())),
                 Err(why) => Err(StreamEnded(why.to_string())),
             }
         });
-        opened.await.unwrap_or_else(|_| Err(StreamEnded("it did not answer a second greeting".to_owned())))
+        opened
+            .await
+            .unwrap_or_else(|_| Err(StreamEnded("the resync stream's handshake timed out".to_owned())))
     }
 }

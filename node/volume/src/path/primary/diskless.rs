@@ -1,4 +1,4 @@
-//! Going on without the own disk (R27).
+//! Diskless operation: the primary continues through a peer after its own disk fails (R27).
 
 use std::rc::Rc;
 
@@ -15,14 +15,14 @@ use crate::path::{copy::DiskError, frame::Body};
 const SPANS: usize = 8192;
 
 impl Engine {
-    /// Reads and writes go through this peer from here on. What the own disk may have lost is recorded
-    /// there first, also what is under way.
+    /// Routes reads and writes through this peer. First records there the extents that the local disk may
+    /// have lost, including writes in flight.
     pub async fn go_diskless(self: &Rc<Self>, slot: usize) -> Result<(), String> {
         if self.through.get() == Through::Own {
             self.through.set(Through::Nowhere);
             self.changed();
         }
-        // No write begins from here until the end.
+        // No write starts until this function ends.
         let mut spans = self.copy.journal().local_unflushed();
         let gone = || "its stream has ended".to_owned();
         let session = self.session(slot).filter(|session| session.is_used()).ok_or_else(gone)?;
@@ -39,7 +39,7 @@ impl Engine {
         Ok(())
     }
 
-    /// The copy is of a new generation. Without the own disk it is only noted here: peers in step adopt
+    /// Starts a new generation. A diskless primary keeps it only in memory, and peers that are in sync adopt
     /// it.
     pub async fn store_step(&self, generation: Generation, by: ServerName) -> Result<(), DiskError> {
         if self.through.get() == Through::Own {
@@ -53,7 +53,7 @@ impl Engine {
         Ok(())
     }
 
-    /// The lineage of the data that this primary goes on with.
+    /// The history of the data that this primary serves.
     pub fn history(&self) -> History {
         let noted = self.noted.borrow().clone();
         noted.unwrap_or_else(|| self.copy.local().history)

@@ -1,4 +1,4 @@
-//! Writes under way, and when they may be answered (R26, R27, R32).
+//! Writes in flight, and when they may be acknowledged (R26, R27, R32).
 
 use tasuki_core::mirror::state::PeerMode;
 use tokio::sync::oneshot;
@@ -9,29 +9,26 @@ use crate::{
     path::{copy::DiskError, options::lacks},
 };
 
-/// The own disk's part of a write.
+/// The local leg of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OwnLeg {
-    /// Under way.
     Waiting,
-    /// The disk has it.
     Done,
-    /// The disk has failed, or there was none: a peer must have it.
+    /// The disk failed, or there is none, so a peer must have the write.
     Failed,
 }
 
-/// A peer's part.
+/// A peer's leg of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PeerLeg {
-    /// Under way in this session.
+    /// In flight in the session with this id.
     Waiting(u64),
-    /// It has it.
     Done,
-    /// It lacks it, and that is in its dirty map.
+    /// The peer lacks the write, and its dirty map says so.
     Recorded,
 }
 
-/// One write.
+/// A write in flight.
 #[derive(Debug)]
 pub struct Flight {
     pub own: OwnLeg,
@@ -42,13 +39,13 @@ pub struct Flight {
 }
 
 impl Engine {
-    /// A write is under way. It may be answered already.
+    /// Registers a write, and acknowledges it if it is complete already.
     pub fn fly(&self, number: u64, flight: Flight) {
         self.flights.borrow_mut().insert(number, flight);
         self.land(number);
     }
 
-    /// What became of the own leg.
+    /// Records the result of the local leg.
     pub fn own_leg(&self, number: u64, result: Result<(), DiskError>) {
         self.copy.journal().local_done(number);
         let own = if result.is_ok() { OwnLeg::Done } else { OwnLeg::Failed };
@@ -57,8 +54,8 @@ impl Engine {
         }
         if let Err(why) = result {
             if why.full && self.is_alone(number) {
-                // Nobody else has it either: who asked is told, and the copy is as good as before. What
-                // there is now he does not know; peers that come back get it as it is.
+                // No replica has it, so the client gets the error and the replica stays healthy. The range's
+                // content is undefined, and returning peers get it as it is.
                 let flight = self.flights.borrow_mut().remove(&number);
                 if let Some(flight) = flight {
                     self.landed(flight, Err(BlockError::NoSpace));
@@ -70,14 +67,14 @@ impl Engine {
         self.land(number);
     }
 
-    /// No peer has a write, or will.
+    /// Whether no peer has this write, or will get it.
     fn is_alone(&self, number: u64) -> bool {
         let flights = self.flights.borrow();
         let alone = |flight: &Flight| flight.peers.iter().all(|leg| *leg == PeerLeg::Recorded);
         flights.get(&number).is_some_and(alone)
     }
 
-    /// A peer has a write.
+    /// Records a peer's acknowledgement.
     pub fn peer_leg(&self, number: u64, slot: usize, session: u64) {
         if let Some(flight) = self.flights.borrow_mut().get_mut(&number)
             && let Some(leg) = flight.peers.get_mut(slot)
@@ -88,7 +85,7 @@ impl Engine {
         self.land(number);
     }
 
-    /// A session is over, or not used any more: what it had under way is in the peer's dirty map.
+    /// After a session has ended or gone out of use: its legs in flight are now in the peer's dirty map.
     pub fn legs_recorded(&self, slot: usize) {
         for flight in self.flights.borrow_mut().values_mut() {
             if let Some(leg) = flight.peers.get_mut(slot)
@@ -100,7 +97,7 @@ impl Engine {
         self.land_all();
     }
 
-    /// Answers every write that may be answered now.
+    /// Acknowledges every write that is complete.
     pub fn land_all(&self) {
         let numbers: Vec<u64> = self.flights.borrow().keys().copied().collect();
         for number in numbers {
@@ -108,7 +105,7 @@ impl Engine {
         }
     }
 
-    /// Answers a write if everybody who has to has it.
+    /// Acknowledges a write if every required replica has it.
     fn land(&self, number: u64) {
         let ready = self.flights.borrow().get(&number).is_some_and(|flight| self.is_done(flight));
         if ready && let Some(flight) = self.flights.borrow_mut().remove(&number) {
@@ -126,7 +123,7 @@ impl Engine {
     fn is_done(&self, flight: &Flight) -> bool {
         let somewhere = match (flight.own, self.through.get()) {
             (OwnLeg::Done, Through::Own) => true,
-            // The own disk is gone: what it has does not count (R27).
+            // The local disk has failed, so its leg does not count (R27).
             (_, Through::Peer(slot)) => flight.peers.get(slot) == Some(&PeerLeg::Done),
             (_, Through::Own | Through::Nowhere) => false,
         };
@@ -139,7 +136,7 @@ impl Engine {
         somewhere && everywhere
     }
 
-    /// Answers everything with an error. What is under way to the own disk still ends.
+    /// Fails all writes in flight. Local writes that have started still finish.
     pub fn fail_flights(&self, error: BlockError) {
         let flights = std::mem::take(&mut *self.flights.borrow_mut());
         for flight in flights.into_values() {

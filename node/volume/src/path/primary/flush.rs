@@ -1,4 +1,4 @@
-//! Barriers: what was answered before a flush is on the disks when it is answered (R32).
+//! Flushes: when one completes, all writes acknowledged before it are durable on every disk (R32).
 
 use std::rc::Rc;
 
@@ -11,12 +11,11 @@ use crate::{
     path::{copy::DiskError, options::lacks, work::work},
 };
 
-/// A frame passes so many tasks of this thread until it is in the kernel: the session's, and those of
-/// what carries the stream.
+/// The tasks on this thread that a frame passes on its way to the kernel: the session's and the transport's.
 const HANDS: usize = 4;
 
 impl Engine {
-    /// A barrier on both legs. A peer that is required and away is waited for until it is put out.
+    /// Flushes both legs. Waits for an unreachable required peer until that is marked outdated.
     pub async fn flush(&self) -> Result<(), BlockError> {
         let number = self.copy.journal().number();
         self.flush_peers(number);
@@ -28,7 +27,7 @@ impl Engine {
                 break;
             }
             match self.flush_own(number).await {
-                // It covers what was answered; what is still under way nobody was told of.
+                // It covers all acknowledged writes. Those in flight need not be covered.
                 Ok(()) => break,
                 Err(why) => self.disk_failed(&why),
             }
@@ -39,9 +38,10 @@ impl Engine {
         if self.failing.get() { Err(BlockError::Io) } else { Ok(()) }
     }
 
-    /// The own disk, on this thread if nobody else needs that; then what goes to peers goes first.
+    /// Flushes the local disk: inline if this thread is otherwise idle, after the frames to peers have gone
+    /// out.
     async fn flush_own(&self, number: u64) -> Result<(), DiskError> {
-        // One that was begun ahead of this question.
+        // A predicted flush may be running already.
         self.copy.flush_that_covers(number).await;
         if self.copy.journal().is_flushed(number) {
             return Ok(());
@@ -55,8 +55,8 @@ impl Engine {
         self.copy.flush_here().await
     }
 
-    /// A flush that the client has not asked for yet: with a peer beside the peer's, which was sent behind
-    /// the write; without one when the write's answer has gone.
+    /// Starts a predicted flush. With a peer it overlaps the peer's flush, which was sent after the write.
+    /// Without one it starts after the write's reply has gone out.
     pub async fn flush_ahead(&self) {
         if !self.has_peers() {
             let_go_first().await;
@@ -66,7 +66,7 @@ impl Engine {
         }
     }
 
-    /// Writes go to a peer too.
+    /// Whether writes go to a peer too.
     pub fn has_peers(&self) -> bool {
         self.peers.borrow().iter().any(Peer::in_use)
     }
@@ -79,9 +79,9 @@ impl Engine {
         }
     }
 
-    /// Every leg that has to has flushed everything up to this write. The own disk is not asked.
+    /// Whether every peer that must has flushed all writes up to `number`. Ignores the local disk.
     fn is_flushed(&self, number: u64) -> bool {
-        // A session that began meanwhile has to flush too, if it is waited for.
+        // A session that began meanwhile must flush too.
         self.flush_peers(number);
         let peers = self.peers.borrow();
         let through = match self.through.get() {
@@ -98,7 +98,7 @@ impl Engine {
         })
     }
 
-    /// Makes a flush that nobody asked for, so that there is less to be remembered.
+    /// Starts a background flush, to bound the bookkeeping of unflushed writes.
     pub fn flush_soon(self: &Rc<Self>) {
         if self.flushing.replace(true) {
             return;
@@ -111,7 +111,7 @@ impl Engine {
     }
 }
 
-/// What this thread has on its way out goes first.
+/// Yields, so that this thread's pending output is sent first.
 async fn let_go_first() {
     for _ in 0..HANDS {
         yield_now().await;

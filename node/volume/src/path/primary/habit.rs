@@ -1,21 +1,21 @@
-//! Whether a flush will follow on a write, so that it can begin with the write.
+//! Predicts whether a flush will follow a write, so that the flush can start with the write.
 
-/// So many writes, each with a flush behind it and none between, make a habit. So few flushes are made
-/// that nobody asks for: one at the end of each such row.
+/// Consecutive write-flush pairs after which the next flush is predicted. That wastes at most one flush per
+/// run.
 const ROW: u32 = 8;
 
-/// What a client has done until now.
+/// The client's recent pattern.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Habit {
     /// Writes since the last flush.
     writes: u32,
-    /// How many flushes in a row had one write before them.
+    /// Consecutive flushes that followed exactly one write.
     row: u32,
 }
 
 impl Habit {
-    /// It writes. Whether a flush will follow before anything else is written, to judge by the past: as a
-    /// database's log is written by one client.
+    /// Records a write, and predicts whether a flush comes next, as with a database's log that one client
+    /// writes.
     #[must_use]
     pub fn wrote(self) -> (Self, bool) {
         let writes = self.writes.saturating_add(1);
@@ -23,13 +23,13 @@ impl Habit {
         (Self { writes, row }, row >= ROW)
     }
 
-    /// Neither the flush nor anything else has come since a write that one was to follow.
+    /// Whether a flush was predicted after the last write, and nothing has come since.
     #[must_use]
     pub fn waits(self) -> bool {
         self.writes == 1 && self.row >= ROW
     }
 
-    /// It flushes.
+    /// Records a flush.
     #[must_use]
     pub fn flushed(self) -> Self {
         let row = if self.writes == 1 { self.row.saturating_add(1).min(ROW) } else { 0 };
@@ -41,7 +41,7 @@ impl Habit {
 mod tests {
     use super::*;
 
-    /// Which of these were expected to be followed by a flush: `w` a write, `f` a flush.
+    /// Capitalises the writes after which a flush is predicted: `w` is a write, `f` a flush.
     fn expected(told: &str) -> String {
         let mut habit = Habit::default();
         told.chars()

@@ -1,4 +1,4 @@
-//! What waits to be sent on one stream of a session, and who waits for answers there.
+//! One stream of a session: its send queue, and the frames that await replies.
 
 use std::{
     cell::RefCell,
@@ -17,45 +17,45 @@ use crate::path::{
     stream::{Packet, PacketSink, PacketSource, StreamEnded},
 };
 
-/// So many bytes are given to the stream at once.
+/// Bytes per batch.
 const BATCH: usize = 256 * 1024;
 
-/// What waits for an answer to a frame.
+/// The recipient of a frame's reply.
 pub enum Waiter {
     /// A write, by its number.
     Write(u64),
-    /// A block of a resync. Its place is held until it is done, also when its resync was stopped: a
-    /// newer write could overtake it on another stream (R30).
+    /// A resync block. Its range stays locked until it is acknowledged, even if the resync stops: a newer
+    /// write could overtake it on the other stream (R30).
     Block(oneshot::Sender<()>, Option<Rc<Held>>),
     /// A flush that covers writes up to this one.
     Flush(u64, Option<oneshot::Sender<()>>),
-    /// A question.
+    /// A request with an answer.
     Question(mpsc::UnboundedSender<Ask>),
 }
 
-/// An answer to a question, or a part of it.
+/// An answer to a request, or part of one.
 #[derive(Debug, Default)]
 pub struct Ask {
     /// Spans of extents.
     pub spans: Vec<(u64, u64)>,
     /// Bytes, or checksums.
     pub data: Bytes,
-    /// Nothing follows.
+    /// This is the last part.
     pub end: bool,
 }
 
-/// A flush on its way.
+/// A flush in flight.
 pub struct Barrier {
     /// The frame's number.
     number: u64,
     since: Instant,
     /// The last write that it covers.
     pub covers: u64,
-    /// Somebody waits for just this one.
+    /// Notified when this flush completes.
     pub done: Option<oneshot::Sender<()>>,
 }
 
-/// A frame to be.
+/// A queued frame.
 pub struct Item {
     pub body: Body,
     pub data: Bytes,
@@ -64,26 +64,25 @@ pub struct Item {
 
 #[derive(Default)]
 struct Queue {
-    /// Writes, flushes, questions.
+    /// Writes, flushes and requests.
     first: VecDeque<Item>,
-    /// Sent when nothing else waits.
+    /// Low priority: sent only when `first` is empty.
     later: VecDeque<Item>,
 }
 
-/// The lane.
+/// The queues of one stream.
 pub struct Lane {
     epoch: Epoch,
     speech: Speech,
     queue: RefCell<Queue>,
     wake: Notify,
-    /// Frames whose doing is awaited, in the order of their numbers.
+    /// Frames that await `Done`, in sequence order.
     doing: RefCell<VecDeque<(u64, Instant, Waiter)>>,
     flushing: RefCell<VecDeque<Barrier>>,
     questions: RefCell<BTreeMap<u64, mpsc::UnboundedSender<Ask>>>,
 }
 
 impl Lane {
-    /// One that nothing is sent on yet.
     pub fn new(epoch: Epoch, speech: Speech) -> Self {
         Self {
             epoch,
@@ -96,29 +95,29 @@ impl Lane {
         }
     }
 
-    /// Sends this in its turn.
+    /// Queues a frame.
     pub fn put(&self, item: Item) {
         self.queue.borrow_mut().first.push_back(item);
         self.wake.notify_one();
     }
 
-    /// Sends this when nothing else waits.
+    /// Queues a frame at low priority.
     pub fn put_later(&self, item: Item) {
         self.queue.borrow_mut().later.push_back(item);
         self.wake.notify_one();
     }
 
-    /// What waits for its turn after everything else is not sent.
+    /// Drops the queued low-priority frames.
     pub fn forget_later(&self) {
         self.queue.borrow_mut().later.clear();
     }
 
-    /// What is not on its way is not sent.
+    /// Drops all queued frames.
     pub fn forget(&self) {
         *self.queue.borrow_mut() = Queue::default();
     }
 
-    /// Nobody waits for an answer any more.
+    /// Drops all queued frames and waiters.
     pub fn end(&self) {
         self.forget();
         self.doing.borrow_mut().clear();
@@ -126,7 +125,7 @@ impl Lane {
         self.questions.borrow_mut().clear();
     }
 
-    /// Blocks on their way hold their places no more.
+    /// Unlocks the ranges of the resync blocks in flight.
     pub fn release(&self) {
         for (_, _, waiter) in self.doing.borrow_mut().iter_mut() {
             if let Waiter::Block(_, held) = waiter {
@@ -135,7 +134,7 @@ impl Lane {
         }
     }
 
-    /// How long the peer has owed an answer.
+    /// The age of the oldest unacknowledged write, block or flush.
     pub fn owes(&self) -> Duration {
         let oldest = |since: Option<Instant>| since.map_or(Duration::ZERO, |since| since.elapsed());
         let doing = oldest(self.doing.borrow().front().map(|(_, since, _)| *since));
@@ -145,7 +144,7 @@ impl Lane {
     /// Sends what is queued, until the stream ends.
     pub async fn write_out(&self, sink: &mut dyn PacketSink) -> StreamEnded {
         let mut packets = Vec::new();
-        let mut number = 1; // the first was the greeting
+        let mut number = 1; // frame 1 was the handshake
         loop {
             let mut bytes = 0;
             while bytes < BATCH
@@ -163,13 +162,13 @@ impl Lane {
         }
     }
 
-    /// What is sent next; with `also_later` also what waits for everything else.
+    /// The next frame to send, including low-priority ones if `also_later`.
     pub fn next(&self, also_later: bool) -> Option<Item> {
         let mut queue = self.queue.borrow_mut();
         queue.first.pop_front().or_else(|| if also_later { queue.later.pop_front() } else { None })
     }
 
-    /// An item as it goes out, under its number.
+    /// Encodes an item as frame `number`, and registers its waiter.
     pub fn pack(&self, number: u64, item: Item) -> Packet {
         let now = Instant::now();
         match item.waiter {
@@ -187,7 +186,7 @@ impl Lane {
         encode(frame, self.speech)
     }
 
-    /// Hands over what comes, until the stream ends or it is refused.
+    /// Passes incoming frames to `take`, until the stream ends or a frame is refused.
     pub async fn read_in(
         &self,
         source: &mut dyn PacketSource,
@@ -203,7 +202,7 @@ impl Lane {
             let frame = match decode(packet) {
                 Ok(frame) if frame.number == number && frame.epoch == self.epoch => frame,
                 Ok(frame) => {
-                    return StreamEnded(format!("frame {} came where {number} was due", frame.number));
+                    return StreamEnded(format!("received frame {}, expected {number}", frame.number));
                 }
                 Err(why) => return StreamEnded(why.to_string()),
             };
@@ -213,7 +212,7 @@ impl Lane {
         }
     }
 
-    /// Who waited for the oldest frame, if the peer has done everything up to this number.
+    /// Removes the oldest waiter, if its frame number is at most `through`.
     pub fn done(&self, through: u64) -> Option<Waiter> {
         let mut doing = self.doing.borrow_mut();
         if doing.front().is_none_or(|(number, ..)| *number > through) {
@@ -222,14 +221,14 @@ impl Lane {
         doing.pop_front().map(|(_, _, waiter)| waiter)
     }
 
-    /// Flushes that the peer has made.
+    /// Removes the flushes up to frame `through`.
     pub fn flushed(&self, through: u64) -> Vec<Barrier> {
         let mut flushing = self.flushing.borrow_mut();
         let count = flushing.iter().take_while(|it| it.number <= through).count();
         flushing.drain(..count).collect()
     }
 
-    /// An answer to a question, or a part of it.
+    /// Delivers an answer, or part of one.
     pub fn answer(&self, of: u64, part: Ask) {
         let mut questions = self.questions.borrow_mut();
         let to = if part.end { questions.remove(&of) } else { questions.get(&of).cloned() };

@@ -1,17 +1,16 @@
-//! The primary's side: requests come in, both legs go out, answers come back. All of it runs on the
-//! volume's own thread, so nothing here is shared with another; what has to happen in one go has no
-//! `await` in it.
+//! The primary's side: takes requests, writes both legs, and acknowledges. It all runs on the volume's
+//! thread, so nothing here is shared between threads, and an atomic step is one without an `await`.
 //!
-//! | module | what |
+//! | module | purpose |
 //! |---|---|
-//! | [`requests`] | reads and writes as an export or a device asks for them |
-//! | [`flight`] | writes under way, and when they may be answered |
-//! | [`flush`] | barriers on both legs |
-//! | [`habit`] | whether a flush will follow on a write |
+//! | [`requests`] | reads and writes from exports and devices |
+//! | [`flight`] | writes in flight, and when they may be acknowledged |
+//! | [`flush`] | flushes of both legs |
+//! | [`habit`] | predicts whether a flush will follow a write |
 //! | [`session`] | a session with a peer; its two streams are [`lane`]s, and [`beside`] opens the second |
-//! | [`resize`] | a volume of another size, while it is used |
-//! | [`peers`] | calling peers, and how writes treat them |
-//! | [`diskless`] | the own disk fails; going on through a peer |
+//! | [`resize`] | online resize |
+//! | [`peers`] | connections to peers, and their replication modes |
+//! | [`diskless`] | continuing through a peer after a local disk failure |
 
 mod beside;
 mod diskless;
@@ -54,15 +53,15 @@ const PERMIT: usize = 4096;
 /// Where reads and writes go.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Through {
-    /// To the own disk, and to peers beside it.
+    /// To the local disk, and to peers.
     Own,
-    /// Nowhere: it has failed, and nothing is decided yet (R27).
+    /// Nowhere: the local disk has failed, and the cluster has not decided yet (R27).
     Nowhere,
     /// To a peer's disk only.
     Peer(usize),
 }
 
-/// The primary's side of one volume. It exists also while the server is secondary; then no door is open.
+/// The primary's side of one volume. It also exists on a secondary, where it serves no requests.
 pub struct Engine {
     pub copy: Arc<Copy>,
     pub shared: Arc<Shared>,
@@ -70,31 +69,31 @@ pub struct Engine {
     pub ranges: Ranges,
     permits: Arc<Semaphore>,
     geometry: Cell<Geometry>,
-    /// It is primary under this epoch: requests are answered.
+    /// The epoch under which it is primary and serves requests.
     primary: Cell<Option<Epoch>>,
     pub peers: RefCell<Vec<Peer>>,
     flights: RefCell<BTreeMap<u64, Flight>>,
     through: Cell<Through>,
-    /// The lineage of the data, where the own disk cannot keep it.
+    /// The data's history, when the local disk cannot store it.
     noted: RefCell<Option<History>>,
-    /// Everything fails from here on (R34).
+    /// All requests fail from now on (R34).
     failing: Cell<bool>,
-    /// Requests that are not answered yet.
+    /// Requests in flight.
     under_way: Cell<u64>,
-    /// Writes to the own disk on other threads that have not ended.
+    /// Local writes that are still running on other threads.
     changing: Cell<u64>,
-    /// Writes answered, and the nanoseconds that they took together.
+    /// Acknowledged writes, and their total latency in nanoseconds.
     timed: Cell<(u64, u64)>,
-    /// A flush that nobody asked for is under way.
+    /// A background flush is running.
     flushing: Cell<bool>,
-    /// What the client does, to foresee flushes.
+    /// Predicts flushes.
     habit: Cell<Habit>,
-    /// Something changed that somebody may wait for.
+    /// Wakes the callers of `until`.
     changed: Notify,
 }
 
 impl Engine {
-    /// For a copy that was opened as a secondary.
+    /// For a replica that was opened as a secondary.
     pub fn new(copy: Arc<Copy>, shared: Arc<Shared>, dialer: Arc<dyn Dialer>) -> Rc<Self> {
         let (geometry, peers) = {
             let journal = copy.journal();
@@ -125,13 +124,13 @@ impl Engine {
         engine
     }
 
-    /// Which peer is whose.
+    /// The index of a peer.
     pub fn slot(&self, peer: &ServerName) -> Option<usize> {
         self.peers.borrow().iter().position(|it| it.server == *peer)
     }
 
-    /// It is primary under this epoch from here on: the own log is kept, and requests are answered. A
-    /// volume that is primary already goes on under the new epoch.
+    /// Becomes primary under `epoch`: takes over the activity log, and serves requests. A current primary
+    /// continues under the new epoch.
     pub async fn begin(&self, epoch: Epoch) -> Result<(), DiskError> {
         if self.through.get() == Through::Own {
             self.copy.begin_primary(epoch).await?;
@@ -143,19 +142,19 @@ impl Engine {
         Ok(())
     }
 
-    /// Waits until every request that was taken is answered; none comes after the door was shut.
+    /// Waits until all accepted requests have completed. The caller has stopped sending them.
     pub async fn quiet(&self) {
         self.until(|| self.under_way.get() == 0).await;
     }
 
-    /// It is no primary any more: peers are let go, maps and log are durable.
+    /// Stops being primary: disconnects the peers, and persists the dirty maps and the activity log.
     pub async fn end(self: &Rc<Self>) -> Result<(), DiskError> {
         if self.primary.get().is_some() {
-            // What waits for a required peer that is let go already is answered with an error below.
+            // Requests that wait for a disconnected required peer are failed below.
             self.until(|| self.under_way.get() == 0 || !self.is_open()).await;
-            // Also what nobody asked to be flushed: the copies are equal then, and the log can be empty.
-            // What a required peer that is let go already has not flushed is in its map; a flush would
-            // wait for it.
+            // Flush everything, so that the replicas are equal and the log can be emptied. Skip that if a
+            // required peer is disconnected: the flush would wait for it, and its unflushed writes are in its
+            // dirty map.
             tokio::select! {
                 _a_disk_that_failed_was_told_of = self.flush() => {}
                 () = self.until(|| !self.is_open()) => {}
@@ -175,7 +174,7 @@ impl Engine {
         self.copy.end_primary().await
     }
 
-    /// Another server is primary under a newer epoch: nothing of this one may reach a disk any more.
+    /// Another server is primary under a newer epoch, so no write of this one may reach a disk any more.
     pub async fn overthrown(self: &Rc<Self>) {
         self.fail();
         self.until(|| self.changing.get() == 0).await;
@@ -187,7 +186,7 @@ impl Engine {
         self.publish();
     }
 
-    /// Fails what is under way and what comes (R34).
+    /// Fails all pending and future requests (R34).
     pub fn fail(&self) {
         if lacks!(self.shared.options, R34Waits) {
             return;
@@ -197,13 +196,13 @@ impl Engine {
         self.changed();
     }
 
-    /// Requests may go on: nothing has to be decided first.
+    /// Whether requests may proceed without a decision by the cluster.
     fn is_open(&self) -> bool {
         let peers = self.peers.borrow();
         let through = match self.through.get() {
             Through::Own => true,
             Through::Nowhere => false,
-            // With more than two copies that peer can be lost and put out too.
+            // With more than two replicas, that peer can be lost and marked outdated too.
             Through::Peer(slot) => peers.get(slot).is_some_and(Peer::in_use),
         };
         self.primary.get().is_some()
@@ -211,7 +210,7 @@ impl Engine {
             && peers.iter().all(|peer| peer.mode != PeerMode::Required || peer.in_use())
     }
 
-    /// Waits until requests may go on.
+    /// Waits until requests may proceed.
     async fn opened(&self) -> Result<(), BlockError> {
         if self.failing.get() {
             return Err(BlockError::Io);
@@ -222,7 +221,7 @@ impl Engine {
         if self.failing.get() { Err(BlockError::Io) } else { Ok(()) }
     }
 
-    /// Waits for something that a change can make true.
+    /// Waits until `is` holds, checking after each change.
     pub async fn until(&self, mut is: impl FnMut() -> bool) {
         loop {
             let change = self.changed.notified();
@@ -235,18 +234,18 @@ impl Engine {
         }
     }
 
-    /// Something changed: whoever waits looks again, and tables are renewed.
+    /// Wakes the waiters, and updates the status.
     pub fn changed(&self) {
         self.changed.notify_waiters();
         self.publish();
     }
 
-    /// Whoever waits looks again; nothing changed that tables show.
+    /// Wakes the waiters, without updating the status.
     pub fn look_again(&self) {
         self.changed.notify_waiters();
     }
 
-    /// Renews what tables show.
+    /// Updates the status.
     pub fn publish(&self) {
         let peers = self.peers.borrow();
         let views = peers.iter().map(|peer| PeerView {
@@ -264,7 +263,7 @@ impl Engine {
         status.frozen = self.primary.get().is_some() && !self.is_open();
     }
 
-    /// The own disk has failed: reads and writes wait for what is decided.
+    /// The local disk has failed. Reads and writes wait for the cluster's decision.
     pub fn disk_failed(&self, why: &DiskError) {
         if self.through.get() != Through::Own {
             return;
@@ -275,7 +274,7 @@ impl Engine {
         self.changed();
     }
 
-    /// The peer's relation, for tables.
+    /// Sets a peer's link state and progress in the status.
     pub fn set_progress(&self, slot: usize, link: Option<LinkState>, progress: Option<super::Progress>) {
         if let Some(peer) = self.peers.borrow_mut().get_mut(slot) {
             peer.sync_link = link;
@@ -284,17 +283,17 @@ impl Engine {
         self.publish();
     }
 
-    /// Writes answered since the beginning, and the nanoseconds that they took together.
+    /// Acknowledged writes so far, and their total latency in nanoseconds.
     pub fn timed(&self) -> (u64, u64) {
         self.timed.get()
     }
 
-    /// The session with a peer, if its stream stands.
+    /// The session with a peer, if it is connected.
     pub fn session(&self, slot: usize) -> Option<Rc<Session>> {
         let peers = self.peers.borrow();
         peers.get(slot).and_then(|peer| peer.session.clone()).filter(|session| !session.is_over())
     }
 }
 
-/// A piece of a request is at most one frame.
+/// Permits for one full frame, the largest piece of a request.
 const FRAME_PERMITS: u32 = 256;

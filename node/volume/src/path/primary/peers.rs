@@ -1,4 +1,4 @@
-//! Calling peers, and how writes treat them.
+//! Connections to peers, and their replication modes.
 
 use std::{cell::Cell, net::SocketAddr, rc::Rc, time::Duration};
 
@@ -27,8 +27,7 @@ use crate::path::{
     work::work,
 };
 
-/// A peer that was reached answers the greeting within this time: it may have to end an older
-/// session and to store the epoch first.
+/// Timeout of the handshake. The peer may have to end an older session and store the epoch first.
 pub const GREETING: Duration = Duration::from_secs(10);
 
 /// One peer.
@@ -36,25 +35,25 @@ pub struct Peer {
     pub server: ServerName,
     /// How writes treat it.
     pub mode: PeerMode,
-    /// The stream, once it let this primary in.
+    /// Set once it has accepted this primary.
     pub session: Option<Rc<Session>>,
-    /// It is being called.
+    /// The connection loop, while it runs.
     calling: Option<Rc<Call>>,
     sessions: u64,
-    /// A resync or check, which ends with the session.
+    /// A resync or verification, which ends with the session.
     pub work: Option<AbortHandle>,
-    /// Set, it ends the check that is under way.
+    /// Setting it stops the running verification.
     pub check: Option<Rc<Cell<bool>>>,
-    /// What the work makes of the relation, for tables.
+    /// The link state during that work, for the status.
     pub sync_link: Option<LinkState>,
     pub progress: Option<Progress>,
-    /// A resync rests.
+    /// Whether a resync is paused.
     pub resting: Rc<Rest>,
-    /// Spans of extents that a check found to differ, for the next resync.
+    /// Spans of extents that a verification found to differ, for the next resync.
     pub marked: Vec<(u64, u64)>,
 }
 
-/// Whether a resync rests.
+/// Whether a resync is paused.
 #[derive(Default)]
 pub struct Rest {
     pub rests: Cell<bool>,
@@ -68,7 +67,7 @@ struct Call {
 }
 
 impl Peer {
-    /// One that is not called.
+    /// A disconnected peer.
     pub fn new(server: ServerName) -> Self {
         Self {
             server,
@@ -85,16 +84,15 @@ impl Peer {
         }
     }
 
-    /// Writes go there.
+    /// Whether writes are sent to it.
     pub fn in_use(&self) -> bool {
         self.session.as_ref().is_some_and(|session| session.is_used())
     }
 
-    /// The relation.
     pub fn link(&self) -> LinkState {
         match &self.session {
             Some(session) if session.is_used() => match self.sync_link {
-                // What was under way when it was told to rest still says how far it is.
+                // Runs that were in flight at the pause still report progress.
                 Some(LinkState::SyncSource) if self.resting.rests.get() => LinkState::Paused,
                 link => link.unwrap_or(LinkState::Connected),
             },
@@ -103,7 +101,7 @@ impl Peer {
         }
     }
 
-    /// Ends a resync or a check.
+    /// Ends a resync or a verification.
     pub fn stop_work(&mut self) {
         if let Some(work) = self.work.take() {
             work.abort();
@@ -116,7 +114,7 @@ impl Peer {
     }
 }
 
-/// That a peer is waited for, told once, and taken back when the stream ends.
+/// Reports once that a peer is awaited, and withdraws that when the stream ends.
 struct Awaited<'a> {
     shared: &'a Shared,
     peer: &'a ServerName,
@@ -138,7 +136,7 @@ impl Drop for Awaited<'_> {
     }
 }
 
-/// What became of a call.
+/// The result of a handshake.
 enum Met {
     In(Welcome, Duplex),
     Refused(Unwelcome),
@@ -146,12 +144,11 @@ enum Met {
 }
 
 impl Engine {
-    /// A peer's name.
     pub fn name_of(&self, slot: usize) -> ServerName {
         self.peers.borrow().get(slot).map_or_else(|| ServerName::from(""), |peer| peer.server.clone())
     }
 
-    /// Calls a peer again and again, until it is hung up on.
+    /// Connects to a peer, and reconnects until `disconnect`.
     pub fn connect(self: &Rc<Self>, slot: usize, at: Vec<SocketAddr>, epoch: Epoch) {
         let call = Rc::new(Call::default());
         let before = match self.peers.borrow_mut().get_mut(slot) {
@@ -163,7 +160,7 @@ impl Engine {
         }
         let engine = self.clone();
         work(async move {
-            // An earlier call's session ends before this one begins.
+            // An earlier loop's session must end first.
             engine.until(|| engine.session_of_any(slot).is_none()).await;
             while !call.stopped.get() {
                 engine.call(slot, &at, epoch, &call).await;
@@ -187,7 +184,7 @@ impl Engine {
         self.peers.borrow().get(slot).and_then(|peer| peer.session.clone())
     }
 
-    /// Ends the stream, and calls no more.
+    /// Ends the stream, and stops reconnecting.
     pub fn disconnect(&self, slot: usize) {
         let call = self.peers.borrow().get(slot).and_then(|peer| peer.calling.clone());
         if let Some(call) = call {
@@ -195,7 +192,7 @@ impl Engine {
         }
     }
 
-    /// The same, and waits until it has ended.
+    /// Disconnects, and waits until the session has ended.
     pub async fn hang_up(&self, slot: usize) {
         self.disconnect(slot);
         let gone = || {
@@ -239,13 +236,13 @@ impl Engine {
                     Ok(Met::In(welcome, duplex))
                 }
                 Body::Unwelcome(why) => Ok(Met::Refused(why)),
-                _ => Err(StreamEnded("the answer to a greeting was something else".to_owned())),
+                _ => Err(StreamEnded("unexpected reply to the handshake".to_owned())),
             }
         });
         match met.await {
             Ok(Ok(met)) => met,
             Ok(Err(why)) => Met::Lost(why),
-            Err(_) => Met::Lost(StreamEnded("it did not answer a greeting".to_owned())),
+            Err(_) => Met::Lost(StreamEnded("the handshake timed out".to_owned())),
         }
     }
 
@@ -274,8 +271,8 @@ impl Engine {
             ended = session.lane.write_out(&mut *duplex.sink) => ended,
             ended = session.lane.read_in(&mut *duplex.source, |frame| session.take(self, &session.lane, frame)) => ended,
             ended = self.keep_beside(&peer, &session, at) => ended,
-            () = self.watch(&peer, &session) => StreamEnded("it is not watched any more".to_owned()),
-            () = call.stop.notified() => StreamEnded("it was hung up on".to_owned()),
+            () = self.watch(&peer, &session) => StreamEnded("its monitoring has ended".to_owned()),
+            () = call.stop.notified() => StreamEnded("this server disconnected it".to_owned()),
         };
         drop(duplex);
         if session.is_used() {
@@ -286,13 +283,13 @@ impl Engine {
             peer.session = None;
             peer.stop_work();
         }
-        // What was under way is in the map by now; it is answered unless the peer is required.
+        // The writes in flight are in the dirty map now. They are acknowledged unless the peer is required.
         self.legs_recorded(slot);
         self.shared.tell(VolumeEvent::PeerLost { peer, why: ended.0 });
         self.changed();
     }
 
-    /// Says when a peer is slow; never returns.
+    /// Reports a slow peer. Never returns.
     async fn watch(&self, peer: &ServerName, session: &Session) {
         let limit = self.shared.options.peer_timeout;
         let waits = limit.is_zero();
@@ -311,8 +308,8 @@ impl Engine {
         }
     }
 
-    /// How writes treat a peer from now on. For `Required`: whether it is in step, which is when its
-    /// stream stands, it has this copy's lineage, and its dirty map is empty (R26).
+    /// Sets a peer's mode. For `Required`, returns whether it is in sync: connected, with this replica's
+    /// history and an empty dirty map (R26).
     pub async fn set_peer(&self, slot: usize, mode: PeerMode) -> bool {
         let Some((session, used)) = self.peers.borrow_mut().get_mut(slot).map(|peer| {
             peer.mode = mode;
@@ -334,8 +331,8 @@ impl Engine {
                 true
             }
             (PeerMode::Syncing, _) => {
-                // Writes are recorded until the resync has begun: before the peer counts as half
-                // written, nothing is written there.
+                // Writes only mark the dirty map until the resync has begun: nothing is sent before the peer
+                // is marked inconsistent.
                 self.land_all();
                 self.changed();
                 true

@@ -1,4 +1,4 @@
-//! Requests of exports and devices.
+//! Serves the requests of exports and devices.
 
 use std::{rc::Rc, sync::atomic::Ordering, time::Instant};
 
@@ -19,22 +19,23 @@ use crate::{
     },
 };
 
-/// What follows on a write.
+/// Whether a flush follows a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Barrier {
-    /// Nothing that is known of.
+    /// None is expected.
     None,
-    /// A flush that the client will ask for: it is answered before that.
+    /// One is predicted. The write is acknowledged without waiting for it.
     Foreseen,
-    /// It is answered when it is durable.
+    /// FUA: the write is acknowledged once it is durable.
     Awaited,
 }
 
-/// A trim or zeroing is made in pieces: each holds its range and its regions of the activity log.
+/// Trims and zeroings are split into pieces of this size. Each locks its range and its activity log regions.
 const PIECE: u64 = 64 * 1024 * 1024;
 
 impl Engine {
-    /// Takes requests until nobody can send any more. They wait here while too many bytes are under way.
+    /// Serves requests until all senders are dropped. Applies backpressure while too many bytes are in
+    /// flight.
     pub async fn serve(self: Rc<Self>, mut requests: mpsc::Receiver<Request>) {
         while let Some(request) = requests.recv().await {
             let bytes = match &request {
@@ -42,7 +43,7 @@ impl Engine {
                 Request::Write { data, .. } => data.len(),
                 Request::Flush { .. } | Request::Trim { .. } | Request::Zero { .. } => PERMIT,
             };
-            // A request larger than all permits waits for all, and then is alone.
+            // A request that exceeds all permits takes them all, and runs alone.
             let permits = u32::try_from(bytes.div_ceil(PERMIT)).unwrap_or(u32::MAX).max(1);
             let all = (self.shared.options.in_flight / PERMIT).max(FRAME_PERMITS as usize);
             let permits = permits.min(u32::try_from(all).unwrap_or(u32::MAX));
@@ -79,7 +80,7 @@ impl Engine {
                 Counters::add(&counters.written_bytes, length);
                 let is_written = result.is_ok();
                 let _who_asked_is_gone = answer.send(result);
-                // Nothing is left of it where it was begun beside the peer's.
+                // A no-op if the flush was already started alongside the peer's.
                 if is_written && barrier == Barrier::Foreseen {
                     self.flush_ahead().await;
                 }
@@ -102,7 +103,7 @@ impl Engine {
         }
     }
 
-    /// A write comes that need not be durable: whether a flush will follow.
+    /// Records a write without FUA, and predicts whether a flush will follow.
     fn foreseen(&self) -> Barrier {
         let (habit, follows) = self.habit.get().wrote();
         self.habit.set(habit);
@@ -211,7 +212,7 @@ impl Engine {
         Ok(())
     }
 
-    /// One write, trim or zeroing: of at most one frame, or one piece.
+    /// One write of at most a frame, or one piece of a trim or zeroing.
     async fn change(
         self: &Rc<Self>,
         offset: u64,
@@ -227,18 +228,18 @@ impl Engine {
         let (extents, regions) = (geometry.extents_of(offset, length), geometry.regions_of(offset, length));
         let entered = self.enter(regions).await?;
         if self.failing.get() || self.primary.get().is_none() {
-            // It stood down while the log was written: nothing of it reaches a disk any more (R31, R34).
+            // The volume stood down while the log was written, so this must not reach a disk (R31, R34).
             if entered {
                 self.copy.journal().activity.leave(regions.0, regions.1);
             }
             return Err(BlockError::Io);
         }
-        // From here to the flight, nothing is awaited: what goes to whom is of one moment.
+        // No `await` until the flight is registered, so that the set of recipients is decided atomically.
         let number = self.copy.journal().begin(extents, regions);
         let (through, began) = (self.through.get(), Instant::now());
         let peers = self.send(number, offset, &change);
         if barrier != Barrier::None {
-            // Right behind the write: one question to the peer instead of two.
+            // Directly after the write, which saves a round trip.
             self.flush_peers(number);
         }
         let (answer, answered) = oneshot::channel();
@@ -279,13 +280,13 @@ impl Engine {
             result
         };
         if barrier == Barrier::Foreseen && is_inline && self.has_peers() {
-            // Beside the peer's; without a peer the answer comes first.
+            // Concurrent with the peer's flush. Without a peer, the acknowledgement comes first.
             let engine = self.clone();
             work(async move { engine.flush_ahead().await });
         }
         match barrier {
             Barrier::None | Barrier::Foreseen => written.await,
-            // The own disk has it, so that a flush covers it; the peer's flush is behind the write.
+            // The local write is complete, so a flush covers it. The peer's flush follows the write.
             Barrier::Awaited if is_inline => {
                 let (written, flushed) = futures::future::join(written, self.flush()).await;
                 written.and(flushed)
@@ -297,8 +298,8 @@ impl Engine {
         }
     }
 
-    /// Waits until a write may begin: nothing has to be decided, and the log names its regions (R29).
-    /// `false`: there is no own disk, and so no log.
+    /// Waits until a write may begin: no decision is pending, and its regions are in the activity log (R29).
+    /// Returns `false` if there is no local disk, and so no log.
     async fn enter(self: &Rc<Self>, regions: (u32, u32)) -> Result<bool, BlockError> {
         loop {
             self.opened().await?;
@@ -318,7 +319,7 @@ impl Engine {
         }
     }
 
-    /// Sends a write to every peer that takes part.
+    /// Sends a write to every peer in use.
     fn send(&self, number: u64, offset: u64, change: &Change) -> Vec<PeerLeg> {
         let mut legs = Vec::new();
         for (slot, peer) in self.peers.borrow().iter().enumerate() {

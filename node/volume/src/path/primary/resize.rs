@@ -1,12 +1,11 @@
-//! A volume of another size, while it is used.
+//! Grows a volume online.
 //!
 //! ```text
-//!  ask everybody how much room there is ──► nobody writes ──► flush ──► the own copy ──► the peers'
-//!     ──► requests beyond the old end are let in
+//!  measure all data areas ──► block writes ──► flush ──► resize the local replica ──► resize the peers
+//!     ──► accept requests beyond the old end
 //! ```
 //!
-//! A peer that is lost in between, or comes later, has the size of the primary that it greets: it takes
-//! it over before it is let in.
+//! A peer that is lost meanwhile, or connects later, adopts the primary's size during the handshake.
 
 use std::rc::Rc;
 
@@ -17,15 +16,16 @@ use super::{Engine, Session, Through};
 use crate::path::{frame::Body, volume::PathError};
 
 impl Engine {
-    /// Makes the volume as large as the smallest of the data areas that take part; its size then, in
-    /// bytes. It never gets smaller.
+    /// Grows the volume to the smallest data area in use, and returns its size in bytes. It never shrinks.
     pub async fn resize(self: &Rc<Self>) -> Result<u64, PathError> {
         let refused = |why: &str| Err(PathError::Peer(why.to_owned()));
         if self.primary.get().is_none() || self.through.get() != Through::Own || !self.is_open() {
-            return refused("a volume grows where it is open, its disk works and it waits for nobody");
+            return refused(
+                "a volume can grow only on its primary, with a working disk and no peer to wait for",
+            );
         }
         if self.works() {
-            return refused("a resync or a check runs: the volume grows when it has ended");
+            return refused("a resync or a verification is running: try again when it has ended");
         }
         let mut room = self.copy.measure().await?;
         for session in self.in_use() {
@@ -39,22 +39,22 @@ impl Engine {
             return Ok(before.size);
         }
         let _nobody_writes = self.ranges.hold(0, u64::MAX).await;
-        // What is not flushed is remembered in extents of the size before.
+        // Unflushed writes are tracked in extents of the old size.
         self.flush().await.map_err(|why| PathError::Disk(why.to_string()))?;
         if self.works() || self.through.get() != Through::Own || self.primary.get().is_none() {
-            return refused("something else has begun: try again");
+            return refused("another operation has started: try again");
         }
         self.copy.resize(geometry).await?;
         self.geometry.set(geometry);
         for session in self.in_use() {
-            // One whose stream ends takes the size over when it is met again.
+            // A peer whose stream ends adopts the size when it reconnects.
             let _it_is_lost = session.ask(Body::Resize(geometry), Bytes::new()).await;
         }
         self.changed();
         Ok(geometry.size)
     }
 
-    /// A resync or a check runs.
+    /// Whether a resync or a verification is running.
     fn works(&self) -> bool {
         let peers = self.peers.borrow();
         peers.iter().any(|peer| peer.work.as_ref().is_some_and(|work| !work.is_finished()))

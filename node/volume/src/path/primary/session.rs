@@ -1,5 +1,5 @@
-//! One session with a peer, from the moment it let this primary in until one of its streams ends: writes
-//! and flushes on one, blocks of a resync on another beside it, so that they do not delay the writes.
+//! A session with a peer, from the handshake until one of its streams ends. Writes and flushes use one
+//! stream. Resync blocks use a second, so that they do not delay writes.
 
 use std::{
     cell::{Cell, RefCell},
@@ -22,24 +22,23 @@ use crate::path::{
     stream::StreamEnded,
 };
 
-/// That a stream is wanted beside the first one.
+/// A request to open the resync stream.
 pub struct Wish {
-    /// What the peer knows it by.
+    /// Identifies the stream to the peer.
     pub token: Bytes,
-    /// Dropped when it stands, or cannot be had.
+    /// Dropped when the stream is open, or has failed to open.
     _settled: oneshot::Sender<()>,
 }
 
-/// The session.
 pub struct Session {
     /// Counts sessions with this peer.
     pub id: u64,
     slot: usize,
     pub epoch: Epoch,
     speech: Speech,
-    /// Writes, flushes, questions. Blocks too, where nothing stands beside it.
+    /// Writes, flushes and requests. Also resync blocks, if there is no second stream.
     pub lane: Lane,
-    /// Blocks of resyncs, once one has begun.
+    /// The resync stream, once a resync has begun.
     beside: RefCell<Option<Rc<Lane>>>,
     wish: RefCell<Option<Wish>>,
     wished: Notify,
@@ -50,7 +49,6 @@ pub struct Session {
 }
 
 impl Session {
-    /// One that nothing is sent on yet.
     pub fn new(id: u64, slot: usize, epoch: Epoch, speech: Speech) -> Rc<Self> {
         Rc::new(Self {
             id,
@@ -68,25 +66,25 @@ impl Session {
         })
     }
 
-    /// Writes go there.
+    /// Whether writes are sent to the peer.
     pub fn is_used(&self) -> bool {
         self.used.get() && !self.over.get()
     }
 
-    /// A stream has ended.
+    /// Whether a stream has ended.
     pub fn is_over(&self) -> bool {
         self.over.get()
     }
 
-    /// Writes after this one go there from now on.
+    /// Starts sending the writes after `number`.
     pub fn begin(&self, number: u64) {
         self.used.set(true);
         self.asked.set(number);
         self.flushed.set(number);
     }
 
-    /// Writes go there no more, so that blocks on their way need not keep any from their places. Before
-    /// writes go there again, these are done: see [`Self::fence`].
+    /// Stops sending writes, and so unlocks the ranges of resync blocks in flight. Those blocks must arrive
+    /// before writes resume: see [`Self::fence`].
     pub fn rest(&self) {
         self.used.set(false);
         self.lane.release();
@@ -95,7 +93,7 @@ impl Session {
         }
     }
 
-    /// A stream has ended: nobody waits for it any more.
+    /// Ends the session, and drops all waiters.
     pub fn end(&self) {
         self.over.set(true);
         self.lane.end();
@@ -116,7 +114,7 @@ impl Session {
         self.put(body, data, Waiter::Write(number));
     }
 
-    /// A barrier for everything up to this write, unless one was sent.
+    /// Sends a flush for the writes up to `number`, unless one was sent.
     pub fn flush(&self, number: u64) {
         if self.asked.get() < number {
             self.asked.set(number);
@@ -124,26 +122,26 @@ impl Session {
         }
     }
 
-    /// A barrier for blocks of a resync that are done; it covers the writes up to this one too. `None`
-    /// when the stream ended first.
+    /// Flushes the acknowledged resync blocks, and the writes up to `number`. `None` if the stream ends
+    /// first.
     pub async fn barrier(&self, number: u64) -> Option<()> {
         let (done, wait) = oneshot::channel();
         self.put(Body::Flush, Bytes::new(), Waiter::Flush(number, Some(done)));
         wait.await.ok()
     }
 
-    /// The peer has everything up to this write on its disk.
+    /// Whether the peer has flushed all writes up to `number`.
     pub fn has_flushed(&self, number: u64) -> bool {
         self.flushed.get() >= number
     }
 
-    /// The stream beside, if it stands.
+    /// The resync stream, if it is open.
     fn beside(&self) -> Option<Rc<Lane>> {
         self.beside.borrow().clone()
     }
 
-    /// A stream beside is wanted; returns when it stands, or cannot be had. Then blocks go behind the
-    /// writes on the first one.
+    /// Requests the resync stream, and waits until it is open or has failed. Without it, blocks queue behind
+    /// the writes.
     pub async fn open_beside(&self, token: Bytes) {
         if token.is_empty() || self.over.get() || self.beside().is_some() {
             return;
@@ -154,7 +152,7 @@ impl Session {
         let _it_stands_or_not = wait.await;
     }
 
-    /// Waits until a stream beside is wanted.
+    /// Waits for a request to open the resync stream.
     pub async fn wished(&self) -> Wish {
         loop {
             if let Some(wish) = self.wish.take() {
@@ -164,14 +162,14 @@ impl Session {
         }
     }
 
-    /// It stands: blocks go there from here on, until it ends, and the session with it.
+    /// Registers the resync stream. Blocks use it until it ends, which ends the session.
     pub fn begin_beside(&self) -> Rc<Lane> {
         let lane = Rc::new(Lane::new(self.epoch, self.speech));
         self.beside.replace(Some(lane.clone()));
         lane
     }
 
-    /// A block of a resync, with what it holds; `None` when a stream ended first.
+    /// Sends a resync block, keeping `held` locked until it is acknowledged. `None` if a stream ends first.
     pub async fn block(&self, body: Body, data: Bytes, held: Option<Rc<Held>>) -> Option<()> {
         if self.over.get() {
             return None;
@@ -185,7 +183,7 @@ impl Session {
         wait.await.ok()
     }
 
-    /// Blocks that are not on their way yet are not sent: their resync was stopped.
+    /// Drops the queued blocks of a resync that was stopped.
     pub fn forget_blocks(&self) {
         self.lane.forget_later();
         if let Some(beside) = self.beside() {
@@ -193,8 +191,8 @@ impl Session {
         }
     }
 
-    /// Blocks of an earlier resync that are on their way have arrived: newer writes to their places can
-    /// follow on the other stream (R30). `None` when a stream ended first.
+    /// Waits until an earlier resync's blocks in flight have arrived, so that newer writes to their ranges
+    /// can follow on the other stream (R30). `None` if a stream ends first.
     pub async fn fence(&self) -> Option<()> {
         if self.beside().is_some() {
             let nothing = Body::Sums { offset: 0, length: 0, chunk: 1 };
@@ -203,14 +201,14 @@ impl Session {
         Some(())
     }
 
-    /// A question; `None` when the stream ended first.
+    /// Sends a request and waits for its answer. `None` if the stream ends first.
     pub async fn ask(&self, body: Body, data: Bytes) -> Option<Ask> {
         let (part, parts) = mpsc::unbounded_channel();
         self.put(body, data, Waiter::Question(part));
         whole(parts).await
     }
 
-    /// The same of a resync, which does not delay writes.
+    /// The same on the resync stream, where it does not delay writes.
     pub async fn ask_beside(&self, body: Body, data: Bytes) -> Option<Ask> {
         match self.beside().filter(|_| !self.over.get()) {
             Some(beside) => {
@@ -223,13 +221,13 @@ impl Session {
         }
     }
 
-    /// How long the peer has owed an answer.
+    /// The age of the oldest unacknowledged frame.
     pub fn owes(&self) -> Duration {
         let beside = self.beside().map_or(Duration::ZERO, |beside| beside.owes());
         self.lane.owes().max(beside)
     }
 
-    /// What the peer says on a stream.
+    /// Handles a frame from the peer.
     pub fn take(&self, engine: &Engine, lane: &Lane, frame: Frame) -> Result<(), StreamEnded> {
         match frame.body {
             Body::Done { through } => self.done(engine, lane, through),
@@ -241,7 +239,7 @@ impl Session {
                 engine.shared.tell(VolumeEvent::PeerDiskFailed { peer, why: why.clone() });
                 return Err(StreamEnded(format!("its disk failed: {why}")));
             }
-            other => return Err(StreamEnded(format!("a secondary does not say {other:?}"))),
+            other => return Err(StreamEnded(format!("unexpected frame from a secondary: {other:?}"))),
         }
         Ok(())
     }
@@ -273,7 +271,7 @@ impl Session {
     }
 }
 
-/// All parts of an answer.
+/// Collects all parts of an answer.
 async fn whole(mut parts: mpsc::UnboundedReceiver<Ask>) -> Option<Ask> {
     let mut whole = Ask::default();
     loop {

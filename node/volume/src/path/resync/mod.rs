@@ -1,9 +1,9 @@
-//! Bringing a peer's copy up to date, and comparing copies (R30).
+//! Resync and verification of a peer's replica (R30).
 //!
 //! ```text
-//!  SyncBegin ──► the target is Inconsistent, says what its maps name ──► writes go there too
-//!     ──► runs of dirty extents: hold the range, skip what is equal or zero, send, wait ──► flush ──► clear
-//!     ──► nothing is left: SyncEnd ──► the target is whole, its maps empty ──► Synced
+//!  SyncBegin ──► the target is Inconsistent and reports its dirty extents ──► writes go there too
+//!     ──► each dirty run: lock the range, skip equal or zero data, send, wait ──► flush ──► clear
+//!     ──► nothing is left: SyncEnd ──► the target is consistent, its maps are empty ──► Synced
 //! ```
 
 mod source;
@@ -23,12 +23,12 @@ use tasuki_core::mirror::{
 
 use super::{events::Progress, primary::Engine};
 
-/// Runs under way at the same time.
+/// Runs in flight at a time.
 const RUNS: usize = 4;
-/// The pace follows what is measured so often.
+/// Sampling interval of the rate control.
 const SAMPLES: std::time::Duration = std::time::Duration::from_millis(100);
 
-/// How a resync or check goes.
+/// The progress and rate control of a resync or verification.
 struct Course {
     slot: usize,
     link: LinkState,
@@ -55,7 +55,7 @@ impl Course {
         })
     }
 
-    /// So many bytes were gone through, of which so many had to be sent.
+    /// Counts `done` bytes as processed, of which `sent` were transferred.
     fn went(&self, engine: &Engine, done: u64, sent: u64) {
         self.done.set(self.done.get() + done);
         self.sent.set(self.sent.get() + sent);
@@ -91,7 +91,7 @@ impl Course {
         engine.set_progress(self.slot, Some(self.link), Some(progress));
     }
 
-    /// Waits as long as the pace asks for, after a run of so many bytes that began then.
+    /// Sleeps as the rate control requires, after a run of `bytes` that started at `began`.
     async fn keep_pace(&self, bytes: u64, began: Instant) {
         let wait = self.pace.borrow().wait(bytes, began.elapsed());
         if !wait.is_zero() {

@@ -23,16 +23,16 @@ use crate::path::{
     work::work,
 };
 
-/// The target flushes after so many bytes, and the map is cleared of them.
+/// Bytes after which the target flushes and their dirty bits are cleared.
 const FLUSH_EVERY: u64 = 64 * 1024 * 1024;
-/// One sum for so many bytes.
+/// Bytes per checksum.
 const CHUNK: u32 = 64 * 1024;
-/// Where fewer than one in so many runs turned out equal, asking is a waste.
+/// Checksums are not worth requesting if fewer than one run in this many is equal.
 const WORTH: u32 = 8;
 
 /// Why a resync stops.
 enum Stopped {
-    /// The stream has ended, which says so itself.
+    /// The stream has ended, which is reported separately.
     Stream,
     Disk(DiskError),
 }
@@ -43,7 +43,7 @@ impl From<DiskError> for Stopped {
     }
 }
 
-/// Whether it is worth asking the target for checksums, learned from the last answers.
+/// Decides from recent results whether to request checksums from the target.
 #[derive(Default)]
 struct Worth {
     asked: Cell<u32>,
@@ -90,7 +90,7 @@ impl Engine {
         }
     }
 
-    /// Lets it rest, or go on.
+    /// Pauses or resumes a resync.
     pub fn pause_resync(&self, slot: usize, rest: bool) {
         if let Some(peer) = self.peers.borrow_mut().get_mut(slot) {
             peer.resting.rests.set(rest);
@@ -102,7 +102,7 @@ impl Engine {
         self.publish();
     }
 
-    /// Ends it; its maps stay. Writes are recorded from here on until the mode says otherwise.
+    /// Stops a resync or verification. The dirty map is kept.
     pub fn stop_work(&self, slot: usize) {
         if let Some(peer) = self.peers.borrow_mut().get_mut(slot) {
             peer.stop_work();
@@ -127,12 +127,12 @@ impl Engine {
                 leg.map.set(0, extents);
             }
         }
-        // What an earlier primary, or this server before its process ended, wrote here and nobody flushed
-        // is named by nothing any more once the target has it: a lost power would undo it here alone.
+        // Flush writes that an earlier primary or process left unflushed here. Once the target has them
+        // nothing tracks them, and a power loss would undo them on this replica alone.
         self.copy.flush().await?;
-        // Whoever goes on after a crash has to know how much there was to do.
+        // Persist the dirty map, so that the resync can resume after a crash.
         self.copy.keep_maps(false).await?;
-        // Of what is overwritten, a loser saves what it has.
+        // The loser of a split brain saves the ranges that will be overwritten.
         let named = || saved::places_of(&lacking(&self.copy, &self.name_of(slot)));
         let named = if save { named() } else { Bytes::new() };
         let begin = session.ask(Body::SyncBegin { full, save }, named).await.ok_or(Stopped::Stream)?;
@@ -144,10 +144,10 @@ impl Engine {
                 }
             }
         }
-        // What an earlier resync had on its way when it was stopped has arrived before newer writes go there.
+        // A stopped resync's blocks in flight must arrive before newer writes.
         session.fence().await.ok_or(Stopped::Stream)?;
         session.open_beside(begin.data).await;
-        // The target counts as half written by now: writes may go there too.
+        // The target is marked inconsistent now, so writes may go there too.
         self.use_session(slot, session);
         let geometry = self.copy.geometry();
         let total = self.copy.differing(&self.name_of(slot)) * geometry.extent;
@@ -159,7 +159,7 @@ impl Engine {
             let number = self.copy.journal().number();
             session.barrier(number).await.ok_or(Stopped::Stream)?;
             if !session.is_used() {
-                // It was taken out of use meanwhile: what is written now is recorded again.
+                // It went out of use meanwhile, and new writes mark the dirty map again.
                 return Err(Stopped::Stream);
             }
             if self.copy.journal().legs.get(slot).is_none_or(|leg| leg.map.is_empty()) {
@@ -171,7 +171,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Writes go to this session from here on, unless the peer was put aside meanwhile.
+    /// Starts sending writes to this session, unless the peer was set to `Absent` meanwhile.
     fn use_session(&self, slot: usize, session: &Rc<Session>) {
         let wanted = self.peers.borrow().get(slot).is_some_and(|peer| {
             peer.mode != PeerMode::Absent && peer.session.as_ref().is_some_and(|it| Rc::ptr_eq(it, session))
@@ -183,7 +183,7 @@ impl Engine {
         }
     }
 
-    /// Copies every run that the map names now.
+    /// Copies every run that is dirty now.
     async fn copy_all(
         self: &Rc<Self>,
         slot: usize,
@@ -200,7 +200,7 @@ impl Engine {
         let mut began = Instant::now();
         loop {
             if self.rests(slot) {
-                // Nothing is held while it rests: writes go on everywhere.
+                // Hold no range during a pause, so that writes continue.
                 while let Some(run) = under_way.next().await {
                     copied.push(run?);
                 }
@@ -233,8 +233,8 @@ impl Engine {
         journal.legs.get(slot).and_then(|leg| leg.map.next_run(from, most))
     }
 
-    /// Bits are cleared after the target's flush. A session that is not used any more clears nothing:
-    /// writes may have set the same bits anew.
+    /// Clears dirty bits after the target's flush. Clears nothing if the session is out of use: writes may
+    /// have set the same bits again.
     async fn clear(
         &self,
         slot: usize,
@@ -273,7 +273,7 @@ impl Engine {
         }
     }
 
-    /// One run: nobody writes there meanwhile (R30).
+    /// Copies one run, with its range locked (R30).
     async fn copy_run(
         &self,
         session: &Rc<Session>,
@@ -298,7 +298,7 @@ impl Engine {
         Ok((first, end))
     }
 
-    /// At most one frame; how many bytes had to be sent.
+    /// Copies at most one frame. Returns the bytes sent.
     async fn copy_part(
         &self,
         session: &Rc<Session>,
@@ -335,7 +335,7 @@ impl Engine {
     }
 }
 
-/// The spans of bytes whose sums differ; neighbours as one.
+/// The byte ranges whose checksums differ, with adjacent ones merged.
 pub fn differing(own: &[u8], theirs: &[u8], length: usize) -> Vec<(usize, usize)> {
     let mut spans: Vec<(usize, usize)> = Vec::new();
     for (at, sum) in own.chunks(sums::SUM).enumerate() {

@@ -1,5 +1,5 @@
-//! Checksums by which two copies are compared without sending what is equal. Two different blocks with
-//! the same sum would never be noticed, so they are cryptographic ones.
+//! Checksums for comparing replicas without transferring equal data. They are cryptographic, because a
+//! collision would never be noticed.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use ring::digest::{SHA256, digest};
@@ -8,15 +8,15 @@ use tokio::task::{JoinError, spawn_blocking};
 /// Bytes of one sum.
 pub const SUM: usize = 16;
 
-/// The sums of these bytes, one for each chunk, on another thread.
+/// One checksum per chunk, computed on another thread.
 ///
 /// # Errors
-/// When the runtime ends.
+/// If the runtime shuts down.
 pub async fn of(bytes: Bytes, chunk: u32) -> Result<Bytes, JoinError> {
     spawn_blocking(move || of_now(&bytes, chunk)).await
 }
 
-/// The same, here.
+/// The same on this thread.
 #[must_use]
 pub fn of_now(bytes: &[u8], chunk: u32) -> Bytes {
     let mut sums = BytesMut::new();

@@ -1,4 +1,4 @@
-//! Comparing the copies beside running writes.
+//! Online verification: compares the replicas while writes continue.
 
 use std::{cell::Cell, rc::Rc, time::Instant};
 
@@ -13,13 +13,13 @@ use crate::path::{
     work::work,
 };
 
-/// One sum for so many bytes.
+/// Bytes per checksum.
 const CHUNK: u32 = 4096;
-/// A report names so many spans; then it ends.
+/// Verification stops once more ranges than this differ.
 const SPANS: usize = 10_000;
 
 impl Engine {
-    /// Compares a peer's copy with the own one; ends with `Verified`. With `repair`, what differs is
+    /// Compares a peer's replica with the local one, and ends with `Verified`. With `repair`, differences are
     /// marked for the next resync.
     pub fn verify(self: &Rc<Self>, slot: usize, repair: bool) {
         let engine = self.clone();
@@ -31,7 +31,8 @@ impl Engine {
             match engine.session(slot).filter(|session| session.is_used()) {
                 Some(session) => engine.compare(slot, &session, &stopped, &mut report).await,
                 None => {
-                    report.problem = Some("writes do not go there: there is nothing to compare".to_owned())
+                    report.problem =
+                        Some("the peer is not being replicated to, so there is nothing to compare".to_owned())
                 }
             }
             if repair && !report.different.is_empty() {
@@ -53,7 +54,7 @@ impl Engine {
         }
     }
 
-    /// Ends the checks that are under way; what they have compared is reported.
+    /// Stops the running verifications, which report their partial results.
     pub fn stop_verify(&self) {
         for peer in self.peers.borrow().iter() {
             if let Some(stop) = &peer.check {
@@ -80,7 +81,7 @@ impl Engine {
             let began = Instant::now();
             let length = (size - offset).min(RUN);
             let length32 = u32::try_from(length).unwrap_or(u32::MAX);
-            // Nobody writes there: both have the same by now, or never will.
+            // With the range locked, no write is in flight, so any difference is real.
             let _nobody_writes = self.ranges.hold(offset, offset + length).await;
             let asked = Body::Sums { offset, length: length32, chunk: CHUNK };
             let own = async { Ok(sums::of(self.copy.read(offset, length32).await?, CHUNK).await?) };
@@ -93,7 +94,7 @@ impl Engine {
             note(report, offset, length, &own, &theirs.data);
             report.compared += length;
             if report.different.len() > SPANS {
-                report.problem = Some("more differs than a report can name".to_owned());
+                report.problem = Some("too many differences to report".to_owned());
                 return;
             }
             offset += length;

@@ -1,4 +1,4 @@
-//! The stream beside a primary's first one: whose it is, and that neither outlives the other.
+//! Admits a primary's resync stream by its token, and ties its lifetime to the first stream's.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -6,7 +6,7 @@ use bytes::Bytes;
 use ring::rand::{SecureRandom, SystemRandom};
 use tokio::sync::{Notify, oneshot};
 
-/// The door for it, which a session has from its first frame to its last.
+/// A session's slot for its resync stream.
 #[derive(Default)]
 pub struct Beside(Mutex<State>);
 
@@ -15,9 +15,9 @@ enum State {
     /// No resync has begun yet.
     #[default]
     Closed,
-    /// The primary was told this.
+    /// The primary was given this token.
     Awaited([u8; 16]),
-    /// It stands.
+    /// The stream is open.
     Stands { stop: Arc<Notify>, ended: oneshot::Receiver<()> },
     /// The session has ended.
     Over,
@@ -28,7 +28,7 @@ impl Beside {
         what(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// What the primary has to say when it calls a second time; nothing where it need not.
+    /// A new token for opening the stream. Empty if it is open already, or cannot be opened.
     pub fn token(&self) -> Bytes {
         let mut token = [0; 16];
         if SystemRandom::new().fill(&mut token).is_err() {
@@ -43,8 +43,8 @@ impl Beside {
         })
     }
 
-    /// It stands from here on, if that is what the primary was told. Once only. What ends it, and what
-    /// is to be dropped when it has ended.
+    /// Admits the stream if `said` is the token, once only. Returns its stop signal, and a sender to drop
+    /// when it has ended.
     pub fn begin(&self, said: &[u8]) -> Option<(Arc<Notify>, oneshot::Sender<()>)> {
         self.with(|state| match state {
             State::Awaited(token) if token.as_slice() == said => {
@@ -56,7 +56,7 @@ impl Beside {
         })
     }
 
-    /// The session ends: this stream ends too, and what it had sent is finished or dropped (R31).
+    /// Ends the stream with its session, and waits until its frames are applied or dropped (R31).
     pub async fn end(&self) {
         if let State::Stands { stop, ended } = self.with(|state| std::mem::replace(state, State::Over)) {
             stop.notify_one();

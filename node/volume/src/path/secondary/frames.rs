@@ -1,4 +1,4 @@
-//! What is done with the frames of a primary that was let in: in their order, each under its epoch.
+//! Applies the frames of an admitted primary, in order, checking the epoch of each.
 
 use std::{ops::ControlFlow, sync::Arc};
 
@@ -21,14 +21,14 @@ use crate::path::{
     stream::{Duplex, Packet, PacketSink, StreamEnded},
 };
 
-/// Frames that have arrived are done together before they are answered, at most so many.
+/// Maximum frames that are applied before one acknowledgement.
 const TOGETHER: usize = 128;
 /// Spans in one frame.
 const SPANS: usize = 4096;
-/// Why a session ends that is ended.
+/// The reason given when a session is stopped.
 const OVER: &str = "a newer stream has begun, or the volume is closed";
 
-/// What other tasks have done for the session.
+/// The result of a background task.
 enum Job {
     Flushed(u64, Result<(), DiskError>),
     Answered(u64, Result<Bytes, DiskError>),
@@ -66,14 +66,14 @@ struct Session<'a> {
     primary: ServerName,
     epoch: Epoch,
     speech: Speech,
-    /// The door for a stream beside this one; none for that stream itself.
+    /// The slot for the resync stream; `None` in that stream itself.
     beside: Option<&'a Beside>,
     sink: Box<dyn PacketSink>,
     packets: Vec<Packet>,
-    /// The last number sent, and the last that came.
+    /// The last sequence numbers sent and received.
     sent: u64,
     came: u64,
-    /// The last frame that was done, and the last that the primary was told of.
+    /// The last frames applied and acknowledged.
     done: u64,
     told: u64,
     flush_wanted: Option<u64>,
@@ -82,8 +82,8 @@ struct Session<'a> {
 }
 
 impl Gate {
-    /// Serves a primary until its stream ends, or it is ended. It is told `first`, and may open a stream
-    /// beside this one where there is a door for it.
+    /// Sends `first`, then serves a primary until its stream ends or `stop` is notified. With `beside`, the
+    /// primary may open a resync stream.
     pub(super) async fn serve(
         &self,
         primary: &ServerName,
@@ -112,7 +112,7 @@ impl Gate {
         };
         session.say(first, Bytes::new());
         let ending = loop {
-            // A primary that stands still takes no answers: a newer one must not wait for it.
+            // A paused primary reads no replies, and must not block a newer one.
             let sent = tokio::select! {
                 biased;
                 () = stop.notified() => Err(StreamEnded(OVER.to_owned())),
@@ -175,7 +175,7 @@ impl Session<'_> {
         self.sink.send(&mut self.packets).await
     }
 
-    /// Does a frame, and all that have arrived behind it.
+    /// Applies a frame, and those that have already arrived after it.
     async fn take(
         &mut self,
         packet: Packet,
@@ -197,12 +197,12 @@ impl Session<'_> {
         Ok(())
     }
 
-    /// One frame. `Break`: its answer should go out before the next is looked at.
+    /// Applies one frame. `Break` means that its reply should be sent before the next frame.
     async fn frame(&mut self, packet: Packet) -> Result<ControlFlow<()>, Ending> {
         let frame = decode(packet).map_err(|why| StreamEnded(why.to_string()))?;
         self.came += 1;
         if frame.number != self.came {
-            let why = format!("frame {} came where {} was due", frame.number, self.came);
+            let why = format!("received frame {}, expected {}", frame.number, self.came);
             return Err(StreamEnded(why).into());
         }
         let over = frame.epoch != self.epoch || self.gate.epoch() > self.epoch;
@@ -213,7 +213,9 @@ impl Session<'_> {
         let of_resync =
             matches!(frame.body, Body::SyncBlock { .. } | Body::SyncZero { .. } | Body::Sums { .. });
         if self.beside.is_none() && !of_resync {
-            return Err(StreamEnded(format!("{:?} came beside the writes", frame.body)).into());
+            return Err(
+                StreamEnded(format!("unexpected frame on the resync stream: {:?}", frame.body)).into()
+            );
         }
         match frame.body {
             Body::Write { offset, record } => {
@@ -246,7 +248,7 @@ impl Session<'_> {
             Body::Read { offset, length } => {
                 self.inside(offset, u64::from(length))?;
                 if length as usize > FRAME_LIMIT {
-                    return Err(StreamEnded(format!("{length} bytes are asked for")).into());
+                    return Err(StreamEnded(format!("a read of {length} bytes is too long")).into());
                 }
                 let copy = self.copy().clone();
                 self.answer(number, async move { copy.read(offset, length).await });
@@ -254,7 +256,7 @@ impl Session<'_> {
             Body::Sums { offset, length, chunk } => {
                 self.inside(offset, u64::from(length))?;
                 if length as usize > FRAME_LIMIT || chunk == 0 {
-                    return Err(StreamEnded(format!("sums of {length} bytes are asked for")).into());
+                    return Err(StreamEnded(format!("invalid checksum request for {length} bytes")).into());
                 }
                 let copy = self.copy().clone();
                 self.answer(
@@ -279,7 +281,7 @@ impl Session<'_> {
                 self.copy().resize(geometry).await?;
                 self.say(Body::Answer { of: number }, Bytes::new());
             }
-            other => return Err(StreamEnded(format!("a primary does not say {other:?}")).into()),
+            other => return Err(StreamEnded(format!("unexpected frame from a primary: {other:?}")).into()),
         }
         Ok(ControlFlow::Break(()))
     }
@@ -296,7 +298,8 @@ impl Session<'_> {
         let recorded = record && !lacks!(self.gate.shared.options, R27NoRecord);
         let entered = if recorded { Some(self.enter(offset, change.length()).await?) } else { None };
         let result = match &change {
-            // In the order of the frames, to the page cache; long blocks beside writes do not stop those.
+            // Inline, in frame order. Long blocks on the resync stream use another thread, so as not to delay
+            // writes.
             Change::Bytes(_) if self.beside.is_some() || Copy::is_inline(&change) => {
                 self.copy().change_now(offset, &change)
             }
@@ -314,8 +317,8 @@ impl Session<'_> {
         Ok(())
     }
 
-    /// The primary lacks what it writes now: that is in the map, and until the map is on the disk in the
-    /// activity log (R27, R29).
+    /// Records that the diskless primary lacks this write: in its dirty map and, until that is durable, in
+    /// the activity log (R27, R29).
     async fn enter(&mut self, offset: u64, length: u64) -> Result<(u64, (u32, u32)), Ending> {
         let copy = self.copy().clone();
         let geometry = copy.geometry();
@@ -331,11 +334,11 @@ impl Session<'_> {
     }
 
     fn stranger(&self) -> StreamEnded {
-        StreamEnded(format!("{} keeps no copy of this volume", self.primary))
+        StreamEnded(format!("{} has no replica of this volume", self.primary))
     }
 
-    /// The primary has lost its disk: these extents of it may be older than here. The log that names
-    /// what comes is this copy's own from here on.
+    /// The primary has lost its disk, so these extents may be stale there. This replica maintains the
+    /// activity log from now on.
     async fn record(&mut self, spans: &[(u64, u64)]) -> Result<(), Ending> {
         if lacks!(self.gate.shared.options, R27NoRecord) {
             return Ok(());
@@ -355,7 +358,7 @@ impl Session<'_> {
         Ok(())
     }
 
-    /// `theirs`: what the primary's map names, where a loser's copy is saved; `None`: not known.
+    /// `theirs` is the primary's dirty map, if it is known and this replica must be saved first.
     async fn begin_sync(
         &mut self,
         number: u64,
@@ -371,20 +374,20 @@ impl Session<'_> {
             let wanted = theirs.filter(|_| !full).map_or(all, |theirs| saved::union(&theirs, &spans));
             self.save(&wanted).await?;
         }
-        // R30: before the first block the copy is half written by its own word.
+        // R30: the replica marks itself inconsistent before the first block.
         copy.store_state(DiskState::Inconsistent, None).await?;
         if !lacks!(self.gate.shared.options, R30NoUnion) {
             for part in spans.chunks(SPANS) {
                 self.say(Body::Extents { of: number, spans: part.to_vec() }, Bytes::new());
             }
         }
-        // What it sends can come beside the writes of who knows this.
+        // The token admits the primary's resync stream.
         let token = self.beside.map(Beside::token).unwrap_or_default();
         self.say(Body::Answer { of: number }, token);
         Ok(())
     }
 
-    /// What cannot be saved is not overwritten: the stream ends, and the copy is as it was.
+    /// If saving fails, the stream ends and the replica is not overwritten.
     async fn save(&mut self, wanted: &[(u64, u64)]) -> Result<(), Ending> {
         let shared = self.gate.shared.clone();
         let copy = self.copy().clone();
@@ -396,7 +399,7 @@ impl Session<'_> {
         match saved {
             Ok(_) => Ok(()),
             Err(error) => {
-                let why = format!("what only this copy has cannot be saved: {}", error.why);
+                let why = format!("cannot save this replica's diverged data: {}", error.why);
                 Err(StreamEnded(why).into())
             }
         }
@@ -409,8 +412,8 @@ impl Session<'_> {
         });
     }
 
-    /// Flushes; the next one covers everything that waits for it. Here, if nothing else has arrived
-    /// and the disk is quick; else in a task, and what arrives is done meanwhile.
+    /// Starts one flush for all pending flush requests: inline if no frame is waiting and the disk is quick,
+    /// otherwise in a task while frames continue.
     async fn flush(&mut self, source: &mut dyn crate::path::PacketSource) -> Result<(), Ending> {
         let Some(number) = self.flush_wanted.take() else { return Ok(()) };
         let next = source.next().now_or_never();
@@ -422,7 +425,7 @@ impl Session<'_> {
         }
         self.flushing = true;
         let jobs = self.jobs.clone();
-        // It covers what has been done before it is polled first, which is more than it has to.
+        // It covers everything applied before its first poll, which is more than required.
         tokio::spawn(async move {
             let _the_session_has_ended = jobs.send(Job::Flushed(number, copy.flush().await));
         });

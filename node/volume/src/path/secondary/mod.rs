@@ -1,8 +1,8 @@
-//! The secondary's side: who is let in, and what is done with frames.
+//! The secondary's side: admits primaries, and applies their frames.
 //!
-//! A copy answers one primary at a time. Whoever is let in has the newest epoch that this copy knows,
-//! and it is on the disk before the answer goes out; the stream of an older one has ended by then, and
-//! what it had sent is finished or dropped (R31).
+//! A replica serves one primary at a time. An admitted primary has the newest epoch that the replica knows,
+//! and that epoch is durable before the reply goes out. By then any older primary's stream has ended, and its
+//! frames are applied or dropped (R31).
 
 mod beside;
 mod frames;
@@ -41,58 +41,58 @@ use super::{
     stream::{Duplex, StreamEnded},
 };
 
-/// A caller says who it is within this time.
+/// Timeout for a caller's handshake.
 const GREETING: Duration = Duration::from_secs(10);
 
-/// Answers primaries for all volumes of this server; what the listener on the mirror port has.
+/// Dispatches incoming streams on the mirror port to this server's volumes.
 #[derive(Default)]
 pub struct Reception {
     volumes: Mutex<BTreeMap<VolumeName, Weak<Volume>>>,
 }
 
 impl Reception {
-    /// Primaries of this volume are answered from here on, until it is closed or dropped.
+    /// Accepts primaries for this volume, until it is closed or dropped.
     pub fn add(&self, name: VolumeName, volume: &Arc<Volume>) {
         let mut volumes = self.volumes.lock().unwrap_or_else(PoisonError::into_inner);
         volumes.insert(name, Arc::downgrade(volume));
     }
 
-    /// They are not answered any more.
+    /// Stops accepting them.
     pub fn remove(&self, name: &VolumeName) {
         self.volumes.lock().unwrap_or_else(PoisonError::into_inner).remove(name);
     }
 
-    /// Answers whoever calls, and serves him until the stream ends. `caller` is who the stream says he
-    /// is, where it is known: nobody else may call himself primary over it.
+    /// Serves one incoming stream until it ends. `caller` is the transport's authenticated peer, if known,
+    /// and must be the primary that the handshake names.
     pub async fn accept(&self, mut duplex: Duplex, caller: Option<ServerName>) -> StreamEnded {
         let first = match timeout(GREETING, duplex.source.next()).await {
             Ok(Ok(packet)) => packet,
             Ok(Err(ended)) => return ended,
-            Err(_) => return StreamEnded("it did not say who it is".to_owned()),
+            Err(_) => return StreamEnded("it sent no handshake in time".to_owned()),
         };
         let (hello, epoch) = match decode(first) {
             Ok(Frame { body: Body::Hello(hello), number: 1, epoch, .. }) => (hello, epoch),
             Ok(Frame { body: Body::Beside { volume, primary, token }, number: 1, epoch, .. }) => {
                 if caller.is_some_and(|caller| caller != primary) {
-                    return StreamEnded("it is not who it says it is".to_owned());
+                    return StreamEnded("its handshake does not match its identity or epoch".to_owned());
                 }
                 let Some(volume) = self.volume(&volume) else {
                     return StreamEnded("the volume is not open here".to_owned());
                 };
-                // Like the session that it belongs to: see below.
+                // In its own task, like the session below.
                 let serving =
                     tokio::spawn(async move { volume.accept_beside(&primary, epoch, &token, duplex).await });
                 return serving.await.unwrap_or_else(|why| StreamEnded(why.to_string()));
             }
-            Ok(_) => return StreamEnded("its first frame is no greeting".to_owned()),
+            Ok(_) => return StreamEnded("its first frame is not a handshake".to_owned()),
             Err(why) => return StreamEnded(why.to_string()),
         };
         if hello.epoch != epoch || caller.is_some_and(|caller| caller != hello.primary) {
-            return StreamEnded("it is not who it says it is".to_owned());
+            return StreamEnded("its handshake does not match its identity or epoch".to_owned());
         }
         match self.volume(&hello.volume) {
-            // In a task of its own: what a primary has sent is finished or dropped in order, also when
-            // whoever carries the stream goes away in the middle (R31).
+            // In its own task, so that a primary's frames are applied or dropped in order even if the
+            // transport is cancelled midway (R31).
             Some(volume) => {
                 let serving = tokio::spawn(async move { volume.accept(hello, duplex).await });
                 serving.await.unwrap_or_else(|why| StreamEnded(why.to_string()))
@@ -116,23 +116,23 @@ async fn refuse(duplex: &mut Duplex, epoch: Epoch, why: Unwelcome) -> StreamEnde
     let reason = why.to_string();
     let frame = Frame { epoch, number: 1, body: Body::Unwelcome(why), data: Bytes::new() };
     let _it_may_be_gone = duplex.sink.send(&mut vec![encode(frame, Speech::GREETING)]).await;
-    // It reads the answer and hangs up; ending the stream first could lose the answer.
+    // Wait for the caller to close. Closing first could lose the reply.
     let _it_hangs_up = timeout(GREETING, duplex.source.next()).await;
     StreamEnded(reason)
 }
 
-/// Lets primaries in to one copy.
+/// Admits primaries to one replica.
 pub struct Gate {
     copy: Arc<Copy>,
     shared: Arc<Shared>,
-    /// Who is let in. Held while somebody else comes in, or an epoch is stored.
+    /// The admitted primary. Locked during an admission, and while an epoch is stored.
     current: tokio::sync::Mutex<Option<Guest>>,
-    /// The newest epoch, as the frames of a session are compared with it.
+    /// The newest epoch, against which each frame is checked.
     epoch: AtomicU64,
     closed: AtomicBool,
 }
 
-/// A primary that was let in.
+/// An admitted primary.
 struct Guest {
     primary: ServerName,
     epoch: Epoch,
@@ -143,7 +143,7 @@ struct Guest {
 }
 
 impl Guest {
-    /// Ends its stream; returns when everything that it had sent is finished or dropped.
+    /// Ends its stream, and waits until its frames are applied or dropped.
     async fn end(self) {
         self.stop.notify_one();
         let _it_is_gone = self.ended.await;
@@ -151,7 +151,6 @@ impl Guest {
 }
 
 impl Gate {
-    /// For a copy.
     pub fn new(copy: Arc<Copy>, shared: Arc<Shared>) -> Self {
         let epoch = copy.local().epoch.0;
         Self {
@@ -163,12 +162,12 @@ impl Gate {
         }
     }
 
-    /// The newest epoch that this copy knows.
+    /// The newest epoch that this replica knows.
     pub fn epoch(&self) -> Epoch {
         Epoch(self.epoch.load(Ordering::Acquire))
     }
 
-    /// Ends every stream of an older epoch, then keeps this one (R31).
+    /// Ends any stream of an older epoch, then stores this one (R31).
     pub async fn store_epoch(&self, epoch: Epoch) -> Result<(), DiskError> {
         let mut current = self.current.lock().await;
         if let Some(guest) = current.take_if(|guest| guest.epoch < epoch)
@@ -181,7 +180,7 @@ impl Gate {
         Ok(())
     }
 
-    /// Nobody is let in any more.
+    /// Ends the current stream, and admits no more.
     pub async fn close(&self) {
         self.closed.store(true, Ordering::Release);
         if let Some(guest) = self.current.lock().await.take() {
@@ -189,8 +188,8 @@ impl Gate {
         }
     }
 
-    /// Answers a primary and serves it until the stream ends. `overthrow` ends this server's own time
-    /// as a primary of an older epoch.
+    /// Answers a primary's handshake, and serves it until the stream ends. `overthrow` demotes this server if
+    /// it is primary under an older epoch.
     pub async fn accept(
         &self,
         hello: Hello,
@@ -247,8 +246,8 @@ impl Gate {
         ended
     }
 
-    /// A stream beside that of the primary which is let in; it is known by what that one was told. The
-    /// end of either ends both.
+    /// Serves the admitted primary's resync stream, which `token` identifies. The end of either stream ends
+    /// both.
     pub async fn accept_beside(
         &self,
         primary: &ServerName,
@@ -264,7 +263,7 @@ impl Gate {
             })
         };
         let Some((speech, first, (stop, tell_end))) = found else {
-            return StreamEnded("there is no stream that it belongs to".to_owned());
+            return StreamEnded("the resync stream belongs to no session".to_owned());
         };
         let ended = self.serve(primary, (epoch, speech), (Body::Answer { of: 1 }, None), duplex, &stop).await;
         first.notify_one();
@@ -272,10 +271,10 @@ impl Gate {
         ended
     }
 
-    /// Whether this copy takes over the primary's size: the volume has grown while this server was
-    /// away, or has not on the server that is primary now; what is beyond that one's end nobody was
-    /// told of. One that was never used, has no room, or knows of writes that the primary does not,
-    /// is refused instead: what is beyond the end must not be lost by a greeting.
+    /// Whether this replica adopts the primary's size. Either the volume grew while this server was away, or
+    /// it did not grow on the current primary, and then no client has seen the range beyond that one's end. A
+    /// replica that was never used, has no room, or has writes that the primary lacks is refused instead: a
+    /// handshake must not lose data.
     async fn takes_size(&self, hello: &Hello) -> bool {
         let own = self.copy.local();
         own.geometry != hello.geometry

@@ -1,10 +1,9 @@
-//! A loser's data, saved before it is overwritten: as an image that can be mounted, with a page beside it
-//! that says what it is.
+//! Saves the losing replica of a split brain before it is overwritten, as a mountable image with a JSON
+//! description.
 //!
-//! The image has the size of the volume; what is nothing but zeroes takes no space in it. It is the whole
-//! copy where there is space for that, since only then a file system in it is as it was. Otherwise it has
-//! what is overwritten, and the page beside it names those places. It has its name only once it is whole
-//! and durable.
+//! The image is a sparse file of the volume's size. It holds the whole replica if there is space, since only
+//! then is its file system intact. Otherwise it holds the ranges that will be overwritten, which the
+//! description lists. It gets its final name only once it is complete and durable.
 
 use std::{
     fs::{self, DirBuilder, File, OpenOptions},
@@ -25,10 +24,10 @@ use crate::path::{
 };
 
 const PART: u64 = 1024 * 1024;
-/// What is zero in so many bytes takes no space.
+/// All-zero blocks of this size are left as holes.
 const BLOCK: usize = 4096;
 
-/// The page beside an image.
+/// The JSON description of an image.
 #[derive(Serialize)]
 struct Page<'a> {
     volume: &'a str,
@@ -37,17 +36,17 @@ struct Page<'a> {
     epoch: u64,
     generation: u64,
     size: u64,
-    /// The image has all of the copy, and not only the places named.
+    /// The image has the whole replica, and not only `places`.
     whole: bool,
-    /// What was overwritten: offset and length in bytes.
+    /// The overwritten ranges: offset and length in bytes.
     places: Vec<(u64, u64)>,
 }
 
-/// Writes the copy, or what these extents hold, to a new image; durable when it returns. An image that
-/// was made of the same data before stays: what is half overwritten is not saved in its place.
+/// Durably writes the replica, or these extents, to a new image. An earlier image of the same data is kept,
+/// and never replaced by a partly overwritten replica.
 ///
 /// # Errors
-/// When the copy cannot be read, or the image not be written.
+/// If the replica cannot be read, or the image cannot be written.
 pub async fn save(
     copy: &Arc<Copy>,
     folder: &Path,
@@ -59,7 +58,7 @@ pub async fn save(
     }
     let (folder, copy, winner, spans) = (folder.to_owned(), copy.clone(), winner.clone(), spans.to_vec());
     let path = spawn_blocking(move || write(&copy, &folder, &winner, &spans)).await??;
-    tracing::info!(path = %path.display(), "what only this copy has was saved");
+    tracing::info!(path = %path.display(), "saved this replica's diverged data");
     Ok(Some(path))
 }
 
@@ -67,7 +66,7 @@ fn write(copy: &Copy, folder: &Path, winner: &ServerName, spans: &[(u64, u64)]) 
     DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
     let (local, geometry) = (copy.local(), copy.geometry());
     let generation = local.history.generation();
-    // Generations are given out once: a copy of the same one is the same copy.
+    // Generations are unique, so the same generation means the same replica.
     let name = format!("{}-{}-generation-{generation}", copy.volume, copy.server);
     let path = folder.join(format!("{name}.img"));
     if local.disk == DiskState::Inconsistent && path.exists() {
@@ -113,10 +112,10 @@ fn write(copy: &Copy, folder: &Path, winner: &ServerName, spans: &[(u64, u64)]) 
     Ok(path)
 }
 
-/// More places than this are not sent: then everything is saved.
+/// Maximum spans in a frame. With more, none are sent and everything is saved.
 const PLACES: usize = 32_768;
 
-/// Spans of extents, as a frame carries them.
+/// Encodes spans of extents for a frame.
 pub fn places_of(spans: &[(u64, u64)]) -> Bytes {
     if spans.len() > PLACES {
         return Bytes::new();
@@ -126,14 +125,14 @@ pub fn places_of(spans: &[(u64, u64)]) -> Bytes {
     bytes.into()
 }
 
-/// The same, from a frame; `None` where it says nothing.
+/// Decodes spans from a frame; `None` if there are none.
 pub fn places_in(bytes: &[u8]) -> Option<Vec<(u64, u64)>> {
     let number = |bytes: &[u8]| bytes.try_into().map(u64::from_le_bytes).ok();
     let pairs = bytes.chunks_exact(16).map(|pair| Some((number(&pair[..8])?, number(&pair[8..])?)));
     pairs.collect::<Option<Vec<_>>>().filter(|spans| !spans.is_empty())
 }
 
-/// What either names; in order, and nothing twice.
+/// The sorted union of two lists of spans.
 pub fn union(one: &[(u64, u64)], other: &[(u64, u64)]) -> Vec<(u64, u64)> {
     let mut all: Vec<(u64, u64)> = one.iter().chain(other).copied().collect();
     all.sort_unstable();
@@ -147,7 +146,7 @@ pub fn union(one: &[(u64, u64)], other: &[(u64, u64)]) -> Vec<(u64, u64)> {
     joined
 }
 
-/// Whether the folder's file system keeps at least as much again as this takes.
+/// Whether the directory's file system has at least twice `size` free.
 fn has_space_for(folder: &Path, size: u64) -> io::Result<bool> {
     let found = rustix::fs::statvfs(folder)?;
     Ok(found.f_bavail.saturating_mul(found.f_frsize) / 2 >= size)
