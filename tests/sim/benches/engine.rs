@@ -1,9 +1,9 @@
-//! What the resource engine does in a second, through the whole path: real actors, the real
-//! openraft and its store on disk, three nodes in one process; machines whose starts take no time.
+//! Throughput of the resource engine, end to end: real actors, openraft and its on-disk store, with three
+//! nodes in one process. Resources start instantly.
 //!
-//! `cargo bench -p tasuki-sim --bench engine`. `TASUKI_GROUPS` (1000) for the first table,
-//! `TASUKI_LOST` (300) for the second, `TASUKI_ROUNDS` (5). The time that deciding alone takes is
-//! `cargo bench -p tasuki-core --bench decision`.
+//! `cargo bench -p tasuki-sim --bench engine`. `TASUKI_GROUPS` (1000) sizes the first table, `TASUKI_LOST`
+//! (300) the second; `TASUKI_ROUNDS` (5). For the decision time alone, see `cargo bench -p tasuki-core
+//! --bench decision`.
 
 #![allow(clippy::unwrap_used)]
 
@@ -31,7 +31,7 @@ use self::numbers::Times;
 #[allow(dead_code, unused_imports)]
 mod numbers;
 
-/// Operations of operators that are under way at once.
+/// Concurrent operator requests.
 const AT_ONCE: usize = 64;
 
 fn main() {
@@ -47,7 +47,7 @@ fn number(name: &str, default: usize) -> usize {
     env::var(name).ok().and_then(|text| text.parse().ok()).unwrap_or(default)
 }
 
-/// `count` independent groups, all at home on the first server if `one_home`, spread otherwise.
+/// `count` independent groups. Their home is the first server if `one_home`; otherwise homes are spread.
 fn many(count: usize, one_home: bool) -> ClusterConfig {
     let mut config = twin::config(3, Duration::from_secs(1));
     let one: GroupConfig = config.groups.values().next().unwrap().clone();
@@ -74,8 +74,8 @@ fn all_online(state: &State) -> bool {
     })
 }
 
-/// Every group is stopped and started again by operators: each is a command, decisions of the
-/// leader, reports and releases of owners, all of them committed and applied.
+/// Stops and restarts every group. Each operation commits and applies a command, the leader's decisions, and
+/// the owner's reports and release.
 async fn through_the_whole_path(groups: usize, rounds: usize) {
     println!("\n### {groups} independent groups, three nodes: every group stopped, then started again\n");
     println!("| round | registry changes | seconds | changes a second | first start of all, ms |");

@@ -1,17 +1,16 @@
 //! Runs the simulator.
 //!
 //! ```text
-//! simulate --seed 7 --trace            one seed, every line of it
-//! simulate --runs 100 --minutes 5      a hunt: prints each failing seed and what it broke
-//! simulate --kept tests/sim/seeds.txt  the seeds that once failed
-//! simulate --planted R1 --runs 50      a hunt with a rule taken out (not in release builds)
-//! simulate --bite --runs 50            every rule taken out in turn: which seed notices, and how
-//! simulate --bite --rule R16           one of them
+//! simulate --seed 7 --trace            one seed, with its full trace
+//! simulate --runs 100 --minutes 5      a search: prints each failing seed and its violation
+//! simulate --kept tests/sim/seeds.txt  the regression seeds
+//! simulate --planted R1 --runs 50      a search with one rule disabled (not in release builds)
+//! simulate --bite --runs 50            mutation test of every rule: which seed detects it, and how
+//! simulate --bite --rule R16           mutation test of one rule
 //! ```
 //!
-//! `--servers`, `--tie-break` (none, files, witness, fence, ping), `--profile` (`any`, or one of
-//! `profile`), `--auto` (for `detect`) and `--seconds` of faults say what a run is like;
-//! `--jobs` how many run at once.
+//! `--servers`, `--tie-break` (none, files, witness, fence, ping), `--profile` (`any`, or one of `profile`),
+//! `--auto` (for `detect`) and `--seconds` of faults configure a run; `--jobs` sets the parallelism.
 
 use std::{
     process::{Command, ExitCode, Stdio},
@@ -24,8 +23,8 @@ use tasuki_sim::{
     run::{OUTSIDE, Options, Report, run, tie_breaks, watch_panics},
 };
 
-/// What the random numbers of libraries are made of, from the seed: hash maps, election time-outs,
-/// names of proposals. Only in this program.
+/// Derives the libraries' randomness from the seed: hash maps, election timeouts, proposal ids. Only this
+/// program does so.
 #[allow(unsafe_code)]
 mod chance {
     use std::sync::atomic::{AtomicU64, Ordering};
@@ -36,7 +35,7 @@ mod chance {
         STATE.store(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1, Ordering::Relaxed);
     }
 
-    /// In the place of libc's: the standard library and `rand` take their seeds from here.
+    /// Replaces libc's function, from which the standard library and `rand` take their seeds.
     ///
     /// # Safety
     /// As getrandom(2): `buffer` has room for `length` bytes.
@@ -146,7 +145,7 @@ fn parse() -> Result<Arguments, String> {
     Ok(parsed)
 }
 
-/// One seed, in this process.
+/// Runs one seed in this process.
 fn one(arguments: &Arguments, seed: u64) -> ExitCode {
     if std::env::var_os("RUST_LOG").is_some() {
         let filter = tracing_subscriber::EnvFilter::from_default_env();
@@ -170,7 +169,7 @@ fn one(arguments: &Arguments, seed: u64) -> ExitCode {
         aloud: arguments.trace,
         planted: arguments.planted.clone(),
     };
-    // A thread of its own has hash maps that are seeded from here on.
+    // A new thread seeds its hash maps after this point.
     chance::seed(seed);
     let Ok(report) = std::thread::spawn(move || run(&options)).join() else {
         println!("seed {seed} BROKE nothing panics: the simulation itself did");
@@ -188,10 +187,10 @@ fn one(arguments: &Arguments, seed: u64) -> ExitCode {
     ExitCode::FAILURE
 }
 
-/// Seconds of CPU that a run may take: ten times what the slowest takes, not optimised.
+/// The CPU limit of a run in seconds: ten times the slowest run of a debug build.
 const LONGEST: u64 = 90;
 
-/// A node that goes round and round lets no step end, so that nothing else sees it.
+/// Aborts a run in which a node spins: its step never ends, so no invariant would see it.
 fn end_what_hangs(seed: u64) {
     loop {
         std::thread::sleep(Duration::from_millis(500));
@@ -207,7 +206,7 @@ fn end_what_hangs(seed: u64) {
     }
 }
 
-/// Takes a rule out of this process; several at once, joined by `+`.
+/// Disables a rule in this process, or several joined by `+`.
 #[cfg(debug_assertions)]
 fn plant(rule: &str) -> Result<(), String> {
     use tasuki_core::planted;
@@ -232,7 +231,7 @@ fn plant(rule: &str) -> Result<(), String> {
     if OUTSIDE.contains(&rule) { Ok(()) } else { Err("a release build has all rules in it".into()) }
 }
 
-/// Every rule taken out in turn, until a seed notices.
+/// Disables each rule in turn and searches for a seed that detects it.
 fn bite(arguments: &Arguments) -> ExitCode {
     let mut wrong = 0;
     println!("{:<20} {:<28} {:>5} {:>6}  noticed by", "rule", "where", "runs", "stated");
@@ -250,7 +249,7 @@ fn bite(arguments: &Arguments) -> ExitCode {
     if wrong == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// The first seed that notices, and how.
+/// The first seed that detects the mutation, and the violation.
 fn found(arguments: &Arguments, bite: &Bite) -> std::io::Result<Option<(u64, String)>> {
     let how = Arguments {
         planted: Some(bite.rule.to_owned()),
@@ -280,7 +279,8 @@ fn found(arguments: &Arguments, bite: &Bite) -> std::io::Result<Option<(u64, Str
     Ok(None)
 }
 
-/// The seeds of a list, one a line: seed, servers, tie-break, profile, perhaps `--auto`, and why it is kept.
+/// Runs a list of seeds, one per line: seed, servers, tie-break, profile, optionally `--auto`, and why it is
+/// kept.
 fn kept(list: &str) -> ExitCode {
     let text = match std::fs::read_to_string(list) {
         Ok(text) => text,
@@ -333,7 +333,7 @@ fn kept(list: &str) -> ExitCode {
     if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// Many seeds, each in a process of its own.
+/// Runs many seeds, each in its own process.
 fn hunt(arguments: &Arguments) -> ExitCode {
     let began = Instant::now();
     let limit = Duration::from_secs_f64(arguments.minutes * 60.0);

@@ -1,9 +1,8 @@
-//! Heartbeat paths beside the networks (R21): serial lines, and blocks on a shared disk. A line is slow,
-//! loses what garbage falls into, and may carry one direction only. A disk keeps the last datagram for
-//! each reader, who looks a few times a second; a block that is read while it is written is torn, and an
-//! operation may hang, on the side of who writes or of who reads.
+//! Out-of-band heartbeat paths (R21): serial lines and blocks on a shared disk. A line is slow, loses frames
+//! to noise, and may work in one direction only. A disk holds the last datagram for each reader, which polls
+//! a few times a second. A block read during a write is torn, and reads or writes may hang.
 //!
-//! What the sealing of the real paths refuses (garbage, torn blocks) does not arrive at all.
+//! Data that the real paths' authentication would reject (noise, torn blocks) is not delivered.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,42 +19,42 @@ use super::{
     world::{STEP, State},
 };
 
-/// Milliseconds between two looks at a disk.
+/// The disk polling interval in milliseconds.
 const LOOK: u64 = 250;
-/// Milliseconds that a heartbeat takes on a serial line.
+/// The range of a serial line's latency in milliseconds.
 const LINE: (u64, u64) = (8, 25);
 
-/// See the module.
+/// The state of all out-of-band paths.
 #[derive(Default)]
 pub struct Aside {
     /// The last datagram on a disk for each reader, with the sender's path.
     blocks: BTreeMap<Wire, Bytes>,
-    /// Of a thousand datagrams on a line so many are hit by garbage, and the next with them.
+    /// Datagrams per thousand that noise corrupts, each along with its successor.
     pub garbage: BTreeMap<Wire, u64>,
-    /// Lines that were hit by garbage just now.
+    /// Lines whose last datagram was corrupted.
     hit: BTreeSet<Wire>,
-    /// Of a thousand looks so many find a torn block.
+    /// Reads per thousand that find a torn block.
     pub torn: u64,
-    /// Machines whose disk answers no write, or no read.
+    /// Machines whose disk writes or reads hang.
     pub hangs: BTreeMap<usize, Hangs>,
 }
 
-/// What of a machine's disk operations does not return.
+/// The disk operations that hang on a machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Hangs {
-    /// It is not heard there.
+    /// Its heartbeats do not reach the disk.
     Writes,
-    /// It hears nobody there.
+    /// It reads no heartbeats from the disk.
     Reads,
 }
 
-/// Whether a path of this name is none of the networks.
+/// Whether the path is out of band.
 #[must_use]
 pub fn is_aside(path: &NetworkName) -> bool {
     HeartbeatPath::is_evidence_only(path)
 }
 
-/// Gives a configuration such paths, for some seeds: two servers may have a cable, and any number a disk.
+/// Adds out-of-band paths for some seeds: a serial line for two servers, a disk for any number.
 pub fn add(config: &mut ClusterConfig, seed: u64) {
     let mut dice = Dice::new(seed ^ 0xa51d);
     if config.servers.len() == 2 && dice.permille(400) {
@@ -64,14 +63,14 @@ pub fn add(config: &mut ClusterConfig, seed: u64) {
     if dice.permille(400) {
         config.settings.heartbeats.push(HeartbeatPath::Disk { device: "/dev/beats".into() });
     }
-    // The kill block also where files break no tie.
+    // Exercise the kill block also where voting files are not the tie-break.
     if config.servers.len() > 2 && dice.permille(400) {
         config.settings.votes.files = vec!["/votes/1".into()];
     }
 }
 
 impl State {
-    /// A datagram goes over a line, or is put on a disk.
+    /// Sends a datagram over a serial line, or writes it to a disk.
     pub fn send_aside(&mut self, from: usize, to: usize, path: &NetworkName, body: &[u8]) {
         let wire = (from, to, path.clone());
         if path.as_str().starts_with("disk:") {
@@ -98,7 +97,7 @@ impl State {
         self.network.push(at, Parcel::Datagram { from, to, datagram });
     }
 
-    /// Everybody looks at the disks, when it is time: a machine that is off has no blocks to read for.
+    /// Polls the disks when due, for every machine that is on.
     pub fn disks_turn(&mut self) {
         if !(self.now / STEP).is_multiple_of(LOOK) || self.network.aside.blocks.is_empty() {
             return;
@@ -107,7 +106,7 @@ impl State {
         for (wire, body) in std::mem::take(&mut self.network.aside.blocks) {
             let hangs = self.network.aside.hangs.get(&wire.1) == Some(&Hangs::Reads);
             if hangs || !self.machines[wire.1].moves() || torn > 0 && self.dice.permille(torn) {
-                // It stands there still, until something newer does.
+                // The block stays until it is overwritten.
                 self.network.aside.blocks.insert(wire, body);
                 continue;
             }

@@ -1,28 +1,28 @@
-//! Which rule is taken out, and where that is looked for: with which servers, tie-break and faults.
+//! Mutation tests: for each safety rule that can be disabled, the cluster size, tie-break and fault profile
+//! that detect it.
 
-/// One rule, or several at once, as `tasuki_core::planted` and [`super::run::OUTSIDE`] name them.
+/// One or more disabled rules, named as in `tasuki_core::planted` and [`super::run::OUTSIDE`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Bite {
-    /// What is taken out.
+    /// The disabled rules.
     pub rule: &'static str,
-    /// Servers.
     pub servers: usize,
-    /// The tie-break of two.
+    /// The tie-break, for two servers.
     pub tie_break: &'static str,
-    /// What goes wrong.
+    /// The fault profile.
     pub profile: &'static str,
     /// The first seed.
     pub from: u64,
-    /// Found within so many runs from there; none where it harms nothing by itself, as the note on the
-    /// simulator says.
+    /// The number of runs within which it must be detected. `None` if the mutation alone is harmless; see
+    /// `docs/decisions/015-simulator.md`.
     pub within: Option<u64>,
 }
 
-/// What needs more runs than this is searched by `just bite`, and not in the gate.
+/// Mutations that need more runs are tested by `just bite`, not in CI.
 pub const IN_THE_GATE: u64 = 12;
 
 impl Bite {
-    /// Whether the gate looks whether it is found.
+    /// Whether CI tests this mutation.
     #[must_use]
     pub fn is_quick(&self) -> bool {
         self.within.is_some_and(|within| within <= IN_THE_GATE)
@@ -40,8 +40,8 @@ const fn of(
     Bite { rule, servers, tie_break, profile, from, within }
 }
 
-/// All of them. What is stated is about four times what was seen: any change of what nodes say to each
-/// other makes other runs of the same seeds.
+/// The limits are about four times the observed counts, because any change to the nodes' messages changes the
+/// run that a seed produces.
 pub const BITES: [Bite; 41] = [
     of("R1", 3, "none", "unanswered", 1, Some(8)),
     of("R2", 3, "none", "mixed", 1, Some(10)),

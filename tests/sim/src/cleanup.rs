@@ -24,7 +24,7 @@ use super::{
 pub const ADDRESS: &str = "address";
 /// The name of a resource that is a process and has an agent.
 pub const DAEMON: &str = "daemon";
-/// The limit of an agent's call.
+/// The timeout of an agent call.
 pub const TIMEOUT: Duration = Duration::from_secs(2);
 /// Milliseconds that an agent's call takes at most, unless it hangs.
 const CALL: u64 = 10;
@@ -67,7 +67,7 @@ pub struct Cleaner {
 }
 
 impl MachineState {
-    /// What keeps a running resource from stopping.
+    /// The obstacle, if any, to stopping a running resource.
     #[must_use]
     pub fn obstacle(&self, which: &Which) -> Option<Obstacle> {
         self.obstacles.get(which).copied().filter(|_| self.running.contains_key(which))
@@ -98,14 +98,14 @@ fn work_of(which: &Which) -> Vec<Work> {
 }
 
 impl State {
-    /// Hands everything that runs to the cleanup.
+    /// Hands every running resource to the cleanup.
     pub(super) fn clean_all(&mut self, at: usize, deadline: Timestamp) {
         let running = self.machines[at].running.keys();
         let work = running.flat_map(|which| work_of(which).into_iter().map(|work| (which.clone(), work)));
         self.clean(at, Event::Found { work: work.collect(), deadline });
     }
 
-    /// Processes and agents exit, and the cleanup does what is due.
+    /// Lets processes and agents exit, and runs the cleanup's due work.
     pub(super) fn cleanup_turn(&mut self, at: usize) {
         let machine = &mut self.machines[at];
         if machine.cleaner.cleanup.is_done() {

@@ -1,41 +1,38 @@
-//! Clients of the registry, on every server: what they asked, when, and what they were told.
+//! The operations and outcomes of simulated registry clients, which run on every server.
 
 use std::fmt;
 
 use tasuki_core::registry::Key;
 
-/// An operation of a client, as its history has it.
+/// A client operation in the history.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Op {
-    /// Its number.
     pub id: u64,
-    /// What.
     pub kind: Kind,
-    /// What a write has read before, and at which revision it was: it is refused when that has moved.
+    /// A write's precondition: the key and revision that it read. The write is refused if the key has
+    /// changed.
     pub named: Option<(Key, u64)>,
-    /// What came of it; none when it has just begun.
+    /// `None` while the operation is in progress.
     pub outcome: Option<Outcome>,
 }
 
-/// What a client asks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// Writes a value that is written only once: its own number.
+    /// Writes a unique value: the operation's id.
     Write,
-    /// Reads everything as of now.
+    /// A linearizable read of the whole registry.
     Read,
 }
 
-/// What it was told.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
     /// A write was accepted as this revision.
     Written(u64),
-    /// The registry was at this revision, and these values were in it.
+    /// The registry's revision and the values in it.
     Read(u64, Vec<u64>),
-    /// It was not done, and will not be.
+    /// It was not applied and never will be.
     NotDone(String),
-    /// It is not known.
+    /// The outcome is indeterminate.
     Unclear(String),
 }
 
@@ -55,13 +52,13 @@ impl fmt::Display for Op {
     }
 }
 
-/// The name of the key that a write makes.
+/// The key that a write creates.
 #[must_use]
 pub fn key(id: u64) -> String {
     format!("value-{id}")
 }
 
-/// The write that made a key.
+/// The id of the write that created a key.
 #[must_use]
 pub fn of_key(key: &str) -> Option<u64> {
     key.strip_prefix("value-")?.parse().ok()

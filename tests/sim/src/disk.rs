@@ -1,4 +1,4 @@
-//! How the disk of a machine behaves: as the faults have set it.
+//! Injected disk behaviour: slow syncs, a full disk, and syncs that lie.
 
 use std::{
     io,
@@ -11,7 +11,7 @@ use std::{
 
 use tasuki_storage::memory::Pace;
 
-/// A disk's behaviour, shared by whoever spoils it.
+/// A disk's behaviour, shared with the fault injector.
 #[derive(Clone, Debug, Default)]
 pub struct DiskPace(Arc<Inner>);
 
@@ -23,17 +23,16 @@ struct Inner {
 }
 
 impl DiskPace {
-    /// A sync takes this long from now on.
+    /// Sets the sync latency.
     pub fn set_sync(&self, millis: u64) {
         self.0.sync_millis.store(millis, Ordering::Relaxed);
     }
 
-    /// Whether there is space.
     pub fn set_full(&self, full: bool) {
         self.0.full.store(full, Ordering::Relaxed);
     }
 
-    /// Says "synced" before it is so (a planted fault).
+    /// Acknowledges syncs before the data is durable (an injected bug).
     pub fn set_lies(&self, lies: bool) {
         self.0.lies.store(lies, Ordering::Relaxed);
     }

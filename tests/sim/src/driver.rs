@@ -1,5 +1,5 @@
-//! Moves everything on, a millisecond at a time: what is due happens, what has arrived is handed
-//! over, every machine takes its step, and the invariants look.
+//! Advances the simulation in steps of a millisecond: runs scheduled actions, delivers messages, steps every
+//! machine and checks the invariants.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -23,29 +23,28 @@ use super::{
 };
 use crate::invariants::{Invariants, Violation};
 
-/// Something that the schedule does at its time.
+/// A scheduled action.
 pub type Deed = Box<dyn FnOnce(&mut Driver)>;
 
-/// Everything of one run.
+/// The state of one run.
 pub struct Driver {
-    /// All outside of the nodes.
+    /// Everything outside the nodes.
     pub world: World,
     /// The node processes, by machine.
     pub hosts: Vec<Option<Host>>,
-    /// As the cluster was founded.
+    /// The initial configuration.
     pub config: ClusterConfig,
     /// The disks' behaviour, by machine.
     pub paces: Vec<DiskPace>,
-    /// What must always hold.
     pub invariants: Invariants,
-    /// The first that did not.
+    /// The first violated invariant.
     pub violation: Option<Violation>,
-    /// What happens later.
+    /// Scheduled actions.
     deeds: BTreeMap<(u64, u64), Deed>,
     number: u64,
-    /// The newest registry that any node has shown.
+    /// The newest registry that any node has applied.
     pub newest: Arc<Registry>,
-    /// Machines whose node starts with what the tests planted there.
+    /// The machine that bootstraps the cluster.
     pub founder: usize,
     /// The machine that no client talks to at this moment.
     pub quiet: Option<usize>,
@@ -54,10 +53,10 @@ pub struct Driver {
 }
 
 impl Driver {
-    /// Machines as configured, all off.
+    /// Creates the configured machines, all off.
     #[must_use]
     pub fn new(seed: u64, config: ClusterConfig, aloud: bool) -> Self {
-        // A witness that keeps a record is none of the machines: see `votes`.
+        // A witness that stores the tie-break record is not a machine: see `votes`.
         let all = config.servers_by_number();
         let all = all.iter().filter(|(_, server)| server.role.may_vote());
         let servers: Vec<ServerName> = all.map(|(name, _)| (*name).clone()).collect();
@@ -105,14 +104,14 @@ impl Driver {
         self.world.state().now
     }
 
-    /// Does something after so many milliseconds.
+    /// Schedules an action `millis` from now.
     pub fn later(&mut self, millis: u64, deed: impl FnOnce(&mut Driver) + 'static) {
         self.number += 1;
         let at = self.now() + millis * 1_000_000;
         self.deeds.insert((at, self.number), Box::new(deed));
     }
 
-    /// What was to happen later happens no more.
+    /// Cancels all scheduled actions.
     pub fn forget_deeds(&mut self) {
         self.deeds.clear();
     }
@@ -123,7 +122,7 @@ impl Driver {
         self.hosts[at].as_ref()?.node()
     }
 
-    /// One step. False once an invariant was broken.
+    /// Runs one step. Returns false once an invariant is violated.
     pub fn step(&mut self) -> bool {
         let now = {
             let mut state = self.world.state();
@@ -151,7 +150,7 @@ impl Driver {
         self.violation.is_none()
     }
 
-    /// What was asked of the votes. Who was fenced is switched on again after a while.
+    /// Serves tie-break and fencing requests. A fenced machine is powered on again after a delay.
     fn votes_turn(&mut self) {
         let off = {
             let mut state = self.world.state();
@@ -165,7 +164,7 @@ impl Driver {
         }
     }
 
-    /// Steps until something is so, for so many milliseconds at most; whether it was.
+    /// Steps until the condition holds, for at most `millis`. Returns whether it held.
     pub fn until(&mut self, millis: u64, mut so: impl FnMut(&mut Driver) -> bool) -> bool {
         let end = self.now() + millis * 1_000_000;
         while self.now() < end {
@@ -232,7 +231,7 @@ impl Driver {
         }
     }
 
-    /// A machine loses its power, and gets it back after so many milliseconds.
+    /// Powers a machine off, and on again after `back` milliseconds.
     pub fn power_off(&mut self, at: usize, survive: usize, back: Option<u64>) {
         self.drop_node(at, "the power is gone");
         self.world.state().lose_power(at, survive);
@@ -241,13 +240,12 @@ impl Driver {
         }
     }
 
-    /// A machine gets power.
     pub fn boot(&mut self, at: usize) {
         let timing = &self.config.settings.timing;
         self.world.state().boot(at, timing);
     }
 
-    /// The node process is killed; its guard sees it.
+    /// Kills the node process; its guard notices.
     pub fn kill_node(&mut self, at: usize) {
         self.end_node(at, "killed");
     }
@@ -282,7 +280,7 @@ impl Driver {
                 return;
             }
             let incarnation = next_incarnation(machine);
-            // A real node starts from its signed profile, which has the times that it applied last.
+            // A real node starts from its signed profile, which has the last timing that it applied.
             let mut config = self.config.clone();
             if let Some(timing) = machine.timing.clone().filter(|timing| !timing.automatic) {
                 config.settings.timing = timing;
@@ -297,7 +295,7 @@ impl Driver {
                 config,
                 text: None,
                 role,
-                // A store that was lost is not founded again.
+                // A founder that lost its store does not bootstrap again.
                 founder: at == self.founder && machine.raft_id == RaftId(at as u64 + 1),
                 store_exists: incarnation.0 > 1 && machine.disk.vote().is_some(),
                 speaks: tasuki_core::registry::level::Spoken::here("sim"),
@@ -375,7 +373,7 @@ impl Driver {
         }
     }
 
-    /// The group actors of a machine's node answer no more, until another node runs there.
+    /// Hangs the group actors of a machine's node until the node is restarted.
     pub fn hang_groups(&mut self, at: usize) {
         let Some(node) = self.node(at) else { return };
         node.parts().crs.groups.keeper.clear();
@@ -383,7 +381,7 @@ impl Driver {
         state.machines[at].groups_hang = Some(state.now);
     }
 
-    /// The store of a machine that is off is lost. Its server joins anew, with an empty one (R23).
+    /// Erases the store of a machine that is off. Its server rejoins with an empty one (R23).
     pub fn lose_store(&mut self, at: usize) {
         let mut state = self.world.state();
         let machine = &mut state.machines[at];
@@ -391,7 +389,7 @@ impl Driver {
         machine.joined = false;
     }
 
-    /// A machine does not move for a while.
+    /// Freezes a machine for `millis`.
     pub fn freeze(&mut self, at: usize, how: Freeze, millis: u64) {
         {
             let mut state = self.world.state();
@@ -406,7 +404,7 @@ impl Driver {
         self.later(millis, move |driver| driver.thaw(at));
     }
 
-    /// It moves again: the node first or the guard first, and what has arrived meanwhile is there.
+    /// Thaws a machine, either node or guard first, and delivers what arrived meanwhile.
     pub fn thaw(&mut self, at: usize) {
         let (held, node_first, clock) = {
             let mut state = self.world.state();
@@ -417,7 +415,7 @@ impl Driver {
             if how != Freeze::Node {
                 machine.thawed = Some((now, how)); // while only the node was frozen, its guard was awake
             }
-            // Whoever slept could not see it.
+            // A frozen node could not have detected the hang.
             machine.groups_hang = machine.groups_hang.map(|_| now);
             let clock = machine.clock;
             if how == Freeze::Clock
@@ -499,7 +497,7 @@ impl Driver {
         }
     }
 
-    /// What is left of the time until then, by a machine's own clock.
+    /// The time until `end`, by a machine's own clock.
     #[must_use]
     pub fn left(&self, at: usize, end: Timestamp) -> Duration {
         end.since(self.world.state().machines[at].now())

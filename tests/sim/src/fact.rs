@@ -1,4 +1,4 @@
-//! What the invariants look at.
+//! The events that the invariants check.
 
 use std::sync::Arc;
 
@@ -12,93 +12,81 @@ use super::{client::Op, machine::MachineState};
 /// A resource on a machine.
 pub type Which = (GroupName, ResourceName);
 
-/// Something that happened, and when in true time.
+/// An event, with its true time.
 #[derive(Clone, Debug)]
 pub struct Fact {
     /// Nanoseconds since the simulation began.
     pub at: u64,
-    /// On which machine.
     pub machine: usize,
-    /// What.
     pub what: What,
 }
 
 /// Why a resource stopped.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StopCause {
-    /// The node had it stopped, under this epoch; none when it was cleaned up.
+    /// The node stopped it under this epoch; `None` for a cleanup.
     Asked(Option<Epoch>),
     /// The guard stopped everything.
     Guard(String),
     /// The machine lost its power.
     Power,
-    /// It died by itself: a fault.
+    /// It crashed (an injected fault).
     Itself,
 }
 
-/// What happened.
 #[derive(Clone, Debug)]
 pub enum What {
-    /// A resource runs.
+    /// A resource has started.
     Started {
-        /// Which.
         which: Which,
-        /// Under which epoch.
         epoch: Epoch,
         /// The guard held a lease at that moment.
         leased: bool,
     },
-    /// The node has asked for the start of a resource, whether it runs already or not.
+    /// The node requested a resource's start, whether or not it was already running.
     Starts(Which),
-    /// A resource runs no more.
+    /// A resource has stopped.
     Stopped {
-        /// Which.
         which: Which,
-        /// Why.
         cause: StopCause,
     },
-    /// The guard begins to stop everything.
+    /// The guard begins to self-fence.
     StandsDown(String),
-    /// The guard is gone without having stopped anything.
+    /// The guard died without stopping anything.
     GuardCrashed,
-    /// The machine gets power.
     Booted,
-    /// A node process begins.
+    /// A node process starts.
     NodeStarts,
-    /// A node process is gone.
+    /// A node process has exited.
     NodeEnds(String),
-    /// The machine does not move from now on.
+    /// The machine is frozen.
     Frozen,
-    /// It moves again.
     Thawed,
     /// A node has applied the registry up to here.
     Applied(Arc<State>),
-    /// An entry is committed, as a node has applied it: index, term, and the digest of its identity.
+    /// A node has applied a committed entry.
     Committed {
-        /// Where.
         index: u64,
-        /// Of which term.
         term: u64,
     },
-    /// A server decides in this term (R3).
+    /// A server acts as the leader in this term (R3).
     Leads {
-        /// Which term.
         term: u64,
     },
-    /// The registry knows this incarnation, says the node.
+    /// The node reports that the registry has registered this incarnation.
     Presented(Incarnation),
-    /// A client's operation has begun, or has ended.
+    /// A client operation has begun or ended.
     Client(Op),
-    /// All faults are mended.
+    /// All faults are repaired.
     Healed,
-    /// What should run by then was looked at.
+    /// The result of the liveness check.
     Settled(Result<(), String>),
     /// A task panicked.
     Panicked(String),
 }
 
 impl Fact {
-    /// As a line of the trace.
+    /// Formats the event for the trace.
     #[must_use]
     pub fn line(&self, machines: &[MachineState]) -> Option<String> {
         let name = machines.get(self.machine).map_or("-".to_owned(), |machine| machine.name.to_string());

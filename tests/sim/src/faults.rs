@@ -1,4 +1,4 @@
-//! What goes wrong, and when: all from the seed. Several things may be wrong at once.
+//! Injects random faults, derived from the seed. Faults may overlap.
 
 use std::collections::BTreeSet;
 
@@ -20,10 +20,10 @@ use super::{
     network::{GOOD, Quality, between},
 };
 
-/// The largest error of a clock's rate that faults make, in millionths.
+/// The largest injected clock drift, in ppm.
 const RATE: u64 = 60_000;
 
-/// A kind of fault, and how often it comes.
+/// A fault's relative weight, and the function that injects it.
 type Kind = (u64, fn(&mut Driver, &mut Dice));
 
 const KINDS: [Kind; 20] = [
@@ -49,18 +49,18 @@ const KINDS: [Kind; 20] = [
     (3, change_members),
 ];
 
-/// Lets one thing go wrong now, and plans the next.
+/// Injects one fault and schedules the next.
 pub fn begin(driver: &mut Driver, mut dice: Dice, until: u64) {
     if driver.now() >= until {
         return;
     }
     one(driver, &mut dice);
-    // Mostly one after the other, sometimes close together.
+    // Mostly spaced out, sometimes in quick succession.
     let pause = if dice.permille(250) { dice.between(1, 150) } else { dice.between(150, 2600) };
     driver.later(pause, move |driver| begin(driver, dice, until));
 }
 
-/// Lets one thing go wrong now.
+/// Injects one fault.
 pub fn one(driver: &mut Driver, dice: &mut Dice) {
     let whole: u64 = KINDS.iter().map(|(weight, _)| weight).sum();
     let mut at = dice.below(whole);
@@ -97,7 +97,7 @@ pub(super) fn networks(driver: &Driver) -> Vec<NetworkName> {
     driver.world.state().network.networks.clone()
 }
 
-/// Changes wires over all networks, and back after a while.
+/// Temporarily changes links on all networks.
 pub(super) fn wires(
     driver: &mut Driver,
     pairs: Vec<(usize, usize)>,
@@ -170,7 +170,7 @@ fn one_way(driver: &mut Driver, dice: &mut Dice) {
     let millis = span(dice);
     let mut pairs = vec![(from, to)];
     if dice.permille(400) {
-        // Deaf or dumb to everybody.
+        // Drop all inbound or all outbound traffic.
         let dumb = dice.permille(500);
         let others = (0..driver.hosts.len()).filter(|other| *other != from);
         pairs = others.map(|other| if dumb { (from, other) } else { (other, from) }).collect();
@@ -329,8 +329,7 @@ fn spoil_votes(driver: &mut Driver, dice: &mut Dice) {
     });
 }
 
-/// The paths beside the networks: garbage or one direction only on the lines, torn blocks and operations
-/// that hang on the disks.
+/// Faults of the out-of-band paths: noise or one-way serial lines, torn blocks and hanging disk operations.
 fn spoil_aside(driver: &mut Driver, dice: &mut Dice) {
     let (from, to) = pair(driver, dice);
     let paths: Vec<NetworkName> = driver.config.settings.heartbeats.iter().map(HeartbeatPath::name).collect();
@@ -362,7 +361,7 @@ fn spoil_aside(driver: &mut Driver, dice: &mut Dice) {
     });
 }
 
-/// What is long does not pass, one way or both.
+/// An MTU black hole, in one or both directions.
 fn black_hole(driver: &mut Driver, dice: &mut Dice) {
     let (from, to) = pair(driver, dice);
     let (most, millis) = (usize::try_from(dice.between(60, 1400)).unwrap_or(60), span(dice));
@@ -378,7 +377,7 @@ fn change_members(driver: &mut Driver, dice: &mut Dice) {
     members::change(driver, dice);
 }
 
-/// An operator does something.
+/// Issues a random operator command.
 pub(super) fn operate(driver: &mut Driver, dice: &mut Dice) {
     let groups: Vec<GroupName> = driver.config.groups.keys().cloned().collect();
     let Some(group) = dice.pick(&groups).cloned() else { return };
@@ -391,7 +390,7 @@ pub(super) fn operate(driver: &mut Driver, dice: &mut Dice) {
         15 => Command::SetMode { mode: ClusterMode::Suspended },
         16 | 17 => Command::SetMode { mode: ClusterMode::Running },
         _ => {
-            // What systemd would do: the guard starts again after a while.
+            // Like systemd, restart the guard after a delay.
             let millis = 1500 + span(dice);
             driver.later(millis, restart_guards);
             Command::ServerLeave { server, after: AfterStop::Nothing }
@@ -409,7 +408,7 @@ pub fn restart_guards(driver: &mut Driver) {
     }
 }
 
-/// An operator's command, by way of one server.
+/// Submits an operator's command through one server.
 pub fn tell(driver: &mut Driver, at: usize, command: Command) {
     driver.world.state().say(&format!("operator: {command}"));
     let Some(node) = driver.node(at) else { return };

@@ -1,5 +1,4 @@
-//! The guard of a machine: the real one's decider, with hands that work on the simulated machine
-//! and take a while.
+//! A simulated guard: the real guard's decider, with actions that take time and act on the simulated machine.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -16,26 +15,25 @@ use super::{
     world::{STEP, State},
 };
 
-/// See the module.
+/// The guard of one simulated machine.
 pub struct GuardTwin {
-    /// What decides.
     pub decider: Decider,
-    /// What it is told and has not read: the pipe from its node, and signals.
+    /// Unread events: the pipe from its node, and signals.
     pub inbox: Inbox,
-    /// The lease's end as the node has told it.
+    /// The lease expiry that the node last sent.
     pub told: Option<Timestamp>,
-    /// Who waits for the lease's end.
+    /// Callers waiting for the lease to end.
     ending: BTreeMap<u64, oneshot::Sender<()>>,
     next_id: u64,
-    /// The stop that has begun and not ended.
+    /// The stop in progress.
     stop: Option<Stop>,
-    /// When its loop went to sleep, and the tick that it asked for; none while it has work.
+    /// When its loop went to sleep, and the tick that it requested; `None` while it has work.
     pub sleep: Option<(Timestamp, Option<Timestamp>)>,
     /// How often its timer woke it.
     pub wakeups: u64,
     /// It held no lease when it started this node.
     pub held_nothing: bool,
-    /// A node starts then.
+    /// When the next node starts.
     pub node_at: Option<Timestamp>,
 }
 
@@ -46,7 +44,7 @@ struct Stop {
     busy: bool,
 }
 
-/// What the driver does for a guard.
+/// An action that the driver performs for a guard.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Order {
     /// The node process is killed.
@@ -55,12 +53,11 @@ pub enum Order {
     StartNode,
     /// The machine is reset.
     Reset,
-    /// The guard has ended.
+    /// The guard has exited.
     End(AfterStop),
 }
 
 impl GuardTwin {
-    /// A guard that has just started.
     #[must_use]
     pub fn new(decider: Decider) -> Self {
         Self {
@@ -81,7 +78,7 @@ impl GuardTwin {
         self.stop.as_ref().is_some_and(|stop| stop.busy)
     }
 
-    /// The node's side: as the real guard's client does it.
+    /// Renews the lease, as the real guard's client does.
     pub fn renew(&mut self, end: Timestamp) {
         if self.ending.is_empty() {
             self.inbox.push_back(Event::Renewed { end });
@@ -89,7 +86,7 @@ impl GuardTwin {
         }
     }
 
-    /// The node gives the lease back; resolves when nothing runs.
+    /// Releases the lease; resolves when nothing runs.
     pub fn end_lease(&mut self) -> oneshot::Receiver<()> {
         let (tell, ended) = oneshot::channel();
         self.next_id += 1;
@@ -101,8 +98,8 @@ impl GuardTwin {
 }
 
 impl State {
-    /// One turn of a machine's guard, in the order of the real one's loop. It ticks only when it has read something
-    /// or has asked for the tick.
+    /// One iteration of a machine's guard, in the order of the real loop. It ticks only after reading an
+    /// event or when its requested tick is due.
     pub fn guard_turn(&mut self, at: usize) -> Vec<Order> {
         let mut orders = Vec::new();
         let now = self.machines[at].now();
@@ -155,7 +152,7 @@ impl State {
         orders
     }
 
-    /// What the guard reads next; nothing while it is busy.
+    /// The guard's next event; `None` while it is busy.
     fn next_event(&mut self, at: usize) -> Option<Event> {
         let guard = self.machines[at].guard.as_mut()?;
         if guard.is_busy() { None } else { guard.inbox.pop_front() }
@@ -260,7 +257,7 @@ impl State {
         }
     }
 
-    /// The node tells its guard of the times that are configured, as the real one does.
+    /// Sends the configured timing to the guard, as the real node does.
     pub fn retime_guard(&mut self, at: usize, registry: &Registry) {
         let Some(settings) = registry.settings.as_ref().map(|settings| &settings.value) else { return };
         let machine = &mut self.machines[at];
@@ -273,7 +270,7 @@ impl State {
         }
     }
 
-    /// The node was killed by the guard: what it said and nobody read is gone with its pipe.
+    /// The guard killed the node: unread messages are lost with its pipe.
     pub fn guard_forgets_node(&mut self, at: usize) {
         if let Some(guard) = &mut self.machines[at].guard {
             guard.inbox.retain(|event| {
@@ -284,7 +281,7 @@ impl State {
         }
     }
 
-    /// The node has ended by itself: what it said before is still read.
+    /// The node exited by itself: its earlier messages are still read.
     pub fn guard_sees_node_end(&mut self, at: usize) {
         if let Some(guard) = &mut self.machines[at].guard {
             guard.ending.clear();

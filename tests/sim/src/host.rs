@@ -1,5 +1,5 @@
-//! A node process: a runtime of its own, in this thread, whose time moves as its machine's clock
-//! does. Dropping it is a kill.
+//! A simulated node process: its own runtime on this thread, whose time follows its machine's clock. Dropping
+//! it kills the node.
 
 use std::{
     sync::{Arc, Mutex, PoisonError},
@@ -10,24 +10,24 @@ use tasuki_actors::{NodeHandle, NodeOptions, ports::Ports};
 use tasuki_core::registry::State;
 use tokio::{runtime::Runtime, sync::watch};
 
-/// A jump of the clock beyond this is a thaw: everything that was due is due at once.
+/// A larger clock jump is a thaw: all overdue timers fire at once.
 const JUMP: u64 = 20;
 
-/// See the module.
+/// A running node.
 pub struct Host {
     runtime: Runtime,
     /// The machine's clock when it started.
     since: u64,
-    /// Milliseconds of its own that it has lived.
+    /// Its uptime in milliseconds of its own clock.
     lived: u64,
     slot: Arc<Mutex<Slot>>,
-    /// What it shows of the registry, once it has started.
+    /// Its view of the registry, once it has started.
     pub states: Option<watch::Receiver<Arc<State>>>,
     /// The last entry that the invariants have seen applied here.
     pub applied: u64,
-    /// The term in which it was last seen to decide.
+    /// The last term in which it was seen to lead.
     pub leads: u64,
-    /// The incarnation that it presented.
+    /// The incarnation that it registered.
     pub presented: u64,
 }
 
@@ -42,10 +42,7 @@ fn locked(slot: &Mutex<Slot>) -> std::sync::MutexGuard<'_, Slot> {
 }
 
 impl Host {
-    /// Starts a node, at this time of its machine's clock.
-    ///
-    /// # Errors
-    /// When there is no runtime to be had.
+    /// Starts a node at this time of its machine's clock.
     pub fn start(options: NodeOptions, ports: Ports, clock: u64) -> std::io::Result<Self> {
         let runtime =
             tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build()?;
@@ -69,7 +66,7 @@ impl Host {
         Ok(Self { runtime, since: clock, lived: 0, slot, states: None, applied: 0, leads: 0, presented: 0 })
     }
 
-    /// Lives up to this time of its machine's clock.
+    /// Runs the node up to this time of its machine's clock.
     pub fn live(&mut self, clock: u64) {
         let until = clock.saturating_sub(self.since) / 1_000_000;
         let span = until.saturating_sub(self.lived);
@@ -93,13 +90,13 @@ impl Host {
         locked(&self.slot).node.clone()
     }
 
-    /// Why it has ended by itself.
+    /// Why the node exited, if it did.
     #[must_use]
     pub fn ended(&self) -> Option<String> {
         locked(&self.slot).ended.clone()
     }
 
-    /// Runs something in it.
+    /// Spawns a task on the node's runtime.
     pub fn spawn<F: Future<Output = ()> + Send + 'static>(&self, work: F) {
         drop(self.runtime.spawn(work));
     }

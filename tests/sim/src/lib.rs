@@ -1,28 +1,27 @@
-//! The simulator: the real actors, core and openraft over a simulated network, clock, disk and
-//! resources. Everything follows from one seed, in one thread, as fast as the CPU allows.
+//! A deterministic simulator: the real actors, core and openraft over a simulated network, clock, disk and
+//! resources. A run depends only on its seed, and executes in one thread as fast as the CPU allows.
 //!
-//! | module | what |
+//! | module | purpose |
 //! |---|---|
-//! | [`run`] | one run: forms a cluster, lets faults happen, mends everything, looks |
+//! | [`run`] | one run: forms a cluster, injects faults, repairs them, checks recovery |
 //! | [`driver`] | the order in which machines take their steps |
-//! | [`world`] | everything outside of the nodes |
-//! | [`machine`], [`guard`], [`host`] | a machine, its guard (the real one's decider), its node process |
-//! | [`cleanup`] | how the guard stops resources, and those that refuse to stop |
-//! | [`watchdog`] | guards that crash, and the watchdog that resets their machine |
-//! | [`network`], [`aside`], [`disk`], [`votes`] | what nodes reach outside |
-//! | [`faults`], [`members`] | what goes wrong, and what operators do, from the seed |
-//! | [`scripts`], [`profile`] | what goes wrong together, so that one rule matters |
-//! | [`client`] | who uses the registry meanwhile |
-//! | [`bites`] | which rules are taken out, and where that is noticed |
-//! | [`fact`], [`trace`] | what happened: for the invariants, and for people |
-//! | [`invariants`] | what must hold after every step |
-//! | [`twin`] | another cluster in one process, in one runtime: for tests that say what happens |
+//! | [`world`] | everything outside the nodes |
+//! | [`machine`], [`guard`], [`host`] | a machine, its guard (with the real decider), its node process |
+//! | [`cleanup`] | how the guard stops resources, including those that refuse to stop |
+//! | [`watchdog`] | guard crashes, and the watchdog that resets the machine |
+//! | [`network`], [`aside`], [`disk`], [`votes`] | networks, out-of-band heartbeats, disks, tie-breaks and fencing |
+//! | [`faults`], [`members`] | random faults and operator actions |
+//! | [`scripts`], [`profile`] | combinations of faults that each target a safety rule |
+//! | [`client`] | registry clients |
+//! | [`bites`] | mutation tests of the safety rules |
+//! | [`fact`], [`trace`] | events for the invariants, and the readable trace |
+//! | [`invariants`] | properties checked after every step |
+//! | [`twin`] | a separate in-process cluster on one runtime, for scripted tests |
 //!
-//! Each node has a runtime of its own whose time is paused and moved on by the driver in steps of a
-//! millisecond, scaled by its machine's clock rate: so a machine can be frozen in the middle of
-//! whatever it does, and killed by dropping its runtime. What the random numbers of libraries are
-//! made of (`getrandom`) follows from the seed too; the program `simulate` sees to that, and runs
-//! each seed in a process of its own, because libraries count in statics.
+//! Each node has its own runtime with paused time. The driver advances it in steps of a millisecond, scaled
+//! by the machine's clock rate, so a machine can be frozen at any point, or killed by dropping its runtime.
+//! The `simulate` program also derives the libraries' randomness (`getrandom`) from the seed, and runs each
+//! seed in its own process because libraries keep counters in statics.
 
 pub mod aside;
 pub mod bites;
@@ -50,10 +49,10 @@ pub mod world;
 
 use std::{fs, path::PathBuf, time::SystemTime};
 
-/// The program `simulate`, for tests: an example of this package, so that who installs Tasuki gets one program.
+/// The path of `simulate`, for tests. It is an example so that installing Tasuki yields a single program.
 ///
 /// # Panics
-/// When it is not built, or something that it is made of is newer.
+/// If it is not built, or is older than one of its sources.
 #[must_use]
 pub fn program() -> PathBuf {
     const BUILD: &str = "run `cargo build -p tasuki-sim --examples` first";
@@ -64,9 +63,9 @@ pub fn program() -> PathBuf {
         |path: &str| fs::metadata(path).and_then(|file| file.modified()).unwrap_or(SystemTime::now());
     let built = fs::metadata(&program).and_then(|file| file.modified());
     let built = built.unwrap_or_else(|error| panic!("{}: {error}; {BUILD}", program.display()));
-    // Beside it cargo leaves a line with all its sources: `program: source source …`.
+    // Cargo's dep-info file lists all its sources: `program: source source …`.
     let sources = fs::read_to_string(program.with_extension("d")).unwrap_or_default();
-    // Manifests count by what is in them, not by their age.
+    // Cargo tracks manifests by content, not by modification time.
     let mut code = sources.split_whitespace().skip(1).filter(|source| source.ends_with(".rs"));
     let newer = code.find(|source| changed(source) > built);
     assert!(newer.is_none(), "{} is newer than {}; {BUILD}", newer.unwrap_or_default(), program.display());

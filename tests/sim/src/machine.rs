@@ -1,4 +1,4 @@
-//! A machine: its clock, its guard, and what runs on it. It outlives its node.
+//! A simulated machine: its clock, guard and resources. It outlives its node.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -27,82 +27,76 @@ use super::{
     world::{State, World},
 };
 
-/// How a machine does not move.
+/// The scope of a freeze.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Freeze {
-    /// Only the node process: the guard goes on.
+    /// Only the node process; the guard keeps running.
     Node,
-    /// All processes, while the clocks go on.
+    /// All processes; the clocks keep running.
     Machine,
     /// All processes and the boot clock, as under some pauses of virtual machines (R38).
     Clock,
 }
 
-/// A resource that runs.
+/// A running resource.
 pub struct Run {
-    /// Under which epoch it was started.
     pub epoch: Epoch,
-    /// Who waits for its end.
+    /// Tasks waiting for it to exit.
     pub watchers: Vec<oneshot::Sender<String>>,
 }
 
-/// One machine.
 pub struct MachineState {
-    /// Its server.
     pub name: ServerName,
-    /// It has power.
     pub power: bool,
-    /// Times it was booted.
+    /// The number of boots.
     pub boots: u64,
     /// Its boot clock, in nanoseconds.
     pub clock: u64,
-    /// How much faster its clock runs, in millionths.
+    /// Its clock drift in ppm; positive is fast.
     pub rate: i64,
-    /// What its wall clock shows more than the true time, in milliseconds.
+    /// Its wall clock's offset from true time, in milliseconds.
     pub wall: i64,
-    /// It does not move.
     pub frozen: Option<Freeze>,
-    /// When it moved again last, in true time, and how it had been frozen.
+    /// The true time of the last thaw, and the kind of freeze.
     pub thawed: Option<(u64, Freeze)>,
     /// The guard; none while the machine is off, or Tasuki is stopped on it.
     pub guard: Option<GuardTwin>,
     /// The guard was killed, and no other has started since.
     pub guard_crashed: bool,
-    /// The lease's end as the guard wrote it down for its successor in this boot.
+    /// The lease expiry that the guard saved for its successor in this boot.
     pub remembered: Option<Timestamp>,
-    /// The times that the guard goes by: the last that a node of this machine told it.
+    /// The guard's timing: the last that a node of this machine sent it.
     pub timing: Option<Timing>,
     /// Armed by the guard when the cluster is configured with one.
     pub watchdog: Option<Watchdog>,
-    /// What runs.
     pub running: BTreeMap<Which, Run>,
     /// Faults that keep resources from stopping.
     pub obstacles: BTreeMap<Which, Obstacle>,
-    /// What the guard is stopping.
+    /// The guard's cleanup.
     pub cleaner: Cleaner,
-    /// What its store keeps.
+    /// Its durable store.
     pub disk: MemoryDisk,
     /// The number of the node's last start.
     pub incarnation: u64,
     /// It has a store of this cluster.
     pub joined: bool,
-    /// The next starts fail.
+    /// The number of upcoming starts that fail.
     pub fail_starts: u32,
-    /// The next stops fail.
+    /// The number of upcoming stops that fail.
     pub fail_stops: u32,
-    /// Its place in Raft: another one for each store that it has had (R23).
+    /// Its Raft id, which changes with each new store (R23).
     pub raft_id: RaftId,
-    /// Nothing answers its echoes: its cable to the rest of the world is out.
+    /// Its pings go unanswered: its uplink is down.
     pub no_echo: bool,
-    /// Milliseconds that a start or a stop takes at most.
+    /// The maximum duration of a start or stop, in milliseconds.
     pub agent_pace: u64,
-    /// Until when an operator waits for what came of its joining, in true time.
+    /// The true time until which the operator waits for a pending join.
     pub joining: u64,
-    /// Its store went back to an older copy.
+    /// Its store was restored from an older backup.
     pub restored: bool,
-    /// Since when the group actors of its node do not answer, in true time.
+    /// The true time since which its node's group actors have hung.
     pub groups_hang: Option<u64>,
-    /// What runs needs the guard's whole budget to be stopped.
+    /// Its resources need the whole guard budget to stop.
     pub whole_budget: bool,
 }
 
@@ -142,13 +136,12 @@ impl MachineState {
         }
     }
 
-    /// The machine's clock.
     #[must_use]
     pub fn now(&self) -> Timestamp {
         Timestamp(self.clock)
     }
 
-    /// The lease that the guard counts, if it has not ended by this machine's clock.
+    /// The guard's lease, unless it has expired by this machine's clock.
     #[must_use]
     pub fn lease(&self) -> Option<Timestamp> {
         self.guard.as_ref()?.decider.lease_end().filter(|end| *end > self.now())
@@ -160,7 +153,7 @@ impl MachineState {
         !self.running.is_empty() || !self.cleaner.cleanup.is_done()
     }
 
-    /// Processes run here.
+    /// Whether processes execute here.
     #[must_use]
     pub fn moves(&self) -> bool {
         self.power && !matches!(self.frozen, Some(Freeze::Machine | Freeze::Clock))
@@ -168,7 +161,7 @@ impl MachineState {
 }
 
 impl State {
-    /// A machine gets power, and init starts the guard.
+    /// Powers a machine on; init starts the guard.
     pub fn boot(&mut self, at: usize, timing: &Timing) {
         let machine = &mut self.machines[at];
         if machine.power {
@@ -201,7 +194,7 @@ impl State {
         machine.guard = Some(guard);
     }
 
-    /// A machine loses its power. The driver drops its node.
+    /// Cuts a machine's power. The driver drops its node.
     pub fn lose_power(&mut self, at: usize, survive: usize) {
         let machine = &mut self.machines[at];
         if !machine.power {
@@ -217,14 +210,14 @@ impl State {
         self.network.forget(at);
     }
 
-    /// Everything that runs on a machine has ended.
+    /// Marks every resource of a machine as stopped.
     pub fn stop_all(&mut self, at: usize, cause: &StopCause) {
         for which in std::mem::take(&mut self.machines[at].running).into_keys() {
             self.happened(at, What::Stopped { which, cause: cause.clone() });
         }
     }
 
-    /// A service dies by itself.
+    /// Crashes a service.
     pub fn kill_service(&mut self, at: usize, which: &Which) {
         if let Some(run) = self.machines[at].running.remove(which) {
             self.happened(at, What::Stopped { which: which.clone(), cause: StopCause::Itself });
@@ -235,20 +228,19 @@ impl State {
     }
 }
 
-/// A machine as its node's ports.
+/// Implements a node's ports on a simulated machine.
 pub struct Ports {
     world: World,
     at: usize,
 }
 
 impl Ports {
-    /// The ports of a machine.
     #[must_use]
     pub fn new(world: World, at: usize) -> Self {
         Self { world, at }
     }
 
-    /// Waits as long as a program takes: up to the machine's pace, half of it before its effect.
+    /// Simulates an agent's run time: up to the machine's `agent_pace`, half of it before the effect.
     async fn work(&self) {
         let takes = {
             let mut state = self.world.state();
@@ -366,7 +358,7 @@ impl ResourceAgent for Ports {
                 machine.fail_starts -= 1;
                 return Err(AgentError::Failed("exit code 1".into()));
             }
-            // What is up already is adopted.
+            // A resource that is already running is adopted.
             if !machine.running.contains_key(&which) {
                 let leased = machine.lease().is_some();
                 let run = Run { epoch: order.epoch, watchers: Vec::new() };
@@ -443,12 +435,12 @@ impl Prober for Ports {
     }
 }
 
-/// The incarnation that a machine's next node starts as: durable, and above all before.
+/// The incarnation of a machine's next node: durable and strictly increasing.
 #[must_use]
 pub fn next_incarnation(machine: &mut MachineState) -> Incarnation {
     machine.incarnation += 1;
     Incarnation(machine.incarnation)
 }
 
-/// Events that wait for the guard.
+/// Events queued for the guard.
 pub type Inbox = VecDeque<GuardEvent>;

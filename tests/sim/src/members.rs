@@ -1,5 +1,5 @@
-//! Operators who take servers out for good and bring them in again, one at a time, by commands and by
-//! the configuration; and who change what the configuration says of groups.
+//! Simulated operators that remove servers and add them again, one at a time, by commands and configuration
+//! changes. They also change the groups' configuration.
 
 use tasuki_core::registry::{Author, Command, Key, state::AfterStop};
 
@@ -10,12 +10,12 @@ use super::{
     scripts::stores::{is_whole, join_anew, store_lost},
 };
 
-/// How often an operator looks whether a server has stopped.
+/// The interval at which an operator checks whether a server has stopped.
 const LOOK: u64 = 300;
 
-/// Something changes; answers for how long nothing else of the kind should.
+/// Starts one change; returns the delay before the next.
 pub fn change(driver: &mut Driver, dice: &mut Dice) -> u64 {
-    // Of two servers that share no record the one that stays could not go on.
+    // Of two servers without a tie-break record, the remaining one could not continue.
     let may = driver.hosts.len() > 2 || driver.world.state().votes.record.is_some();
     if !may || !is_whole(driver) {
         return 300;
@@ -33,8 +33,8 @@ pub fn is_configured(driver: &Driver, at: usize) -> bool {
     driver.newest.lineage.is_none() || driver.newest.servers.contains_key(&server)
 }
 
-/// A server leaves, is taken out of the configuration and of Raft, and joins again later with an empty
-/// store. Meanwhile its machine is off, or somebody starts it with the store that it had.
+/// A server leaves, is removed from the configuration and from Raft, and later rejoins with an empty store.
+/// Meanwhile its machine is off, or is started with its old store.
 fn remove(driver: &mut Driver, dice: &mut Dice) -> u64 {
     let at = machine(driver, dice);
     let server = driver.world.state().machines[at].name.clone();
@@ -67,19 +67,19 @@ fn take_out(driver: &mut Driver, at: usize, tries: u64, stays_on: bool, away: u6
     }
     match tries.checked_sub(1) {
         Some(tries) => driver.later(LOOK, move |driver| take_out(driver, at, tries, stays_on, away)),
-        // It is needed, or the others do not answer: it stays.
+        // It is needed, or the others do not answer, so it stays.
         None => super::faults::restart_guards(driver),
     }
 }
 
-/// A machine whose server was taken out gets an empty store, and joins.
+/// Joins a removed server again, with an empty store.
 pub fn bring_in(driver: &mut Driver, at: usize) {
     driver.power_off(at, 0, None);
     driver.lose_store(at);
     join_anew(driver, at);
 }
 
-/// Its server is put into the configuration again, as it was.
+/// Restores the server's entry in the configuration.
 pub fn configure(driver: &mut Driver, at: usize) {
     let server = driver.world.state().machines[at].name.clone();
     let (Some(mut config), Some(known)) = (driver.newest.config(), driver.config.servers.get(&server)) else {
@@ -92,7 +92,7 @@ pub fn configure(driver: &mut Driver, at: usize) {
     decide(driver, at, Command::SetConfig { config });
 }
 
-/// Groups prefer other servers from now on.
+/// Changes the groups' preferred servers.
 fn push(driver: &mut Driver, dice: &mut Dice) -> u64 {
     let Some(mut config) = driver.newest.config() else { return 300 };
     let turn = usize::try_from(dice.between(1, 2)).unwrap_or(1);
@@ -105,13 +105,13 @@ fn push(driver: &mut Driver, dice: &mut Dice) -> u64 {
     1000
 }
 
-/// Whom an operator asks about a machine: another one that answers.
+/// Another responsive machine, through which an operator acts on this one.
 fn asked(driver: &Driver, about: usize) -> Option<usize> {
     (0..driver.hosts.len()).find(|by| *by != about && driver.node(*by).is_some())
 }
 
-/// An operator's command, by the configuration as the newest registry has it (R12), told to another server
-/// than the one that it is about.
+/// Submits an operator's command about one server through another, conditional on the configuration in the
+/// newest registry (R12).
 pub fn decide(driver: &mut Driver, about: usize, command: Command) {
     let Some(by) = asked(driver, about) else { return };
     let (Some(node), Some(host)) = (driver.node(by), &driver.hosts[by]) else { return };
@@ -127,7 +127,7 @@ pub fn decide(driver: &mut Driver, about: usize, command: Command) {
     });
 }
 
-/// The servers that the configuration lacks are brought in, once nothing goes wrong any more.
+/// Adds all removed servers again, after the faults have ended.
 pub fn all_in(driver: &mut Driver) {
     for at in 0..driver.hosts.len() {
         let joined = driver.world.state().machines[at].joined;

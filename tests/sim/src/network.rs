@@ -1,6 +1,6 @@
-//! Cables: every direction of every path between two machines by itself. Datagrams get lost, are
-//! late, come twice and out of order; calls are late, and break when the process at the other end
-//! does.
+//! The simulated network, with independent state for each direction of each path between two machines.
+//! Datagrams are lost, delayed, duplicated and reordered. Calls are delayed, and fail when the remote process
+//! dies.
 
 use std::{
     cmp::Reverse,
@@ -21,39 +21,37 @@ use super::{
     world::{STEP, State, World},
 };
 
-/// A snapshot that was lost on its way is sent again after this.
+/// The delay before a lost snapshot is sent again.
 const STALL: Duration = Duration::from_secs(1);
 
 /// One direction of one path: from, to, network.
 pub type Wire = (usize, usize, NetworkName);
 
-/// How a wire behaves.
+/// The behaviour of one direction of a path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Quality {
     /// Nothing passes.
     pub cut: bool,
-    /// Milliseconds that everything takes, from and to.
+    /// The range of the latency in milliseconds.
     pub delay: (u64, u64),
-    /// Datagrams lost, of a thousand. A call that loses a packet is late.
+    /// Datagrams lost per thousand. A call that loses a packet is delayed.
     pub loss: u64,
-    /// Datagrams that come twice, of a thousand.
+    /// Datagrams duplicated per thousand.
     pub twice: u64,
-    /// Milliseconds that a call or an answer takes besides, from and to: its connection is stuck, while
+    /// The range of an extra delay for calls and replies in milliseconds: the connection stalls while
     /// datagrams pass.
     pub stuck: (u64, u64),
-    /// No lease passes: no datagram, nor a call for one, as where the leader is of an older version. All
-    /// other calls do.
+    /// Blocks lease traffic: datagrams, and the lease calls used with an older leader. Other calls pass.
     pub mute: bool,
-    /// No datagram passes, while calls do.
+    /// Blocks datagrams; calls pass.
     pub no_datagrams: bool,
-    /// No call is made in this direction. Datagrams pass, and answers to calls of the other one.
+    /// Blocks calls in this direction. Datagrams pass, as do replies to the other side's calls.
     pub no_calls: bool,
-    /// What is longer than so many bytes does not pass, as where a path's largest packet is not known;
-    /// zero: everything does.
+    /// Drops messages larger than this many bytes, like an MTU black hole. Zero means no limit.
     pub most: usize,
 }
 
-/// A cable in order.
+/// A healthy link.
 pub const GOOD: Quality = Quality {
     cut: false,
     delay: (0, 2),
@@ -66,41 +64,29 @@ pub const GOOD: Quality = Quality {
     most: 0,
 };
 
-/// What is on its way.
+/// A message in flight.
 pub enum Parcel {
-    /// A datagram.
     Datagram {
-        /// From.
         from: usize,
-        /// To.
         to: usize,
-        /// What.
         datagram: Datagram,
     },
     /// A call.
     Request {
-        /// From.
         from: usize,
-        /// To.
         to: usize,
-        /// Over which network.
         over: NetworkName,
-        /// Its number.
         call: u64,
-        /// Which attempt of it.
+        /// The attempt number within the call.
         attempt: usize,
-        /// What is asked.
         method: PeerMethod,
-        /// With what.
         body: Bytes,
     },
-    /// An answer, or the news that the connection is broken.
+    /// A reply, or notice of a broken connection.
     Reply {
-        /// Whose call.
+        /// The call that it answers.
         call: u64,
-        /// Which attempt of it.
         attempt: usize,
-        /// What came of it.
         answer: Result<Bytes, Broken>,
     },
 }
@@ -108,7 +94,7 @@ pub enum Parcel {
 /// Why an attempt gave no answer.
 #[derive(Clone, Debug)]
 pub enum Broken {
-    /// The connection was refused, or broke, after the request had gone over it or before.
+    /// The connection was refused or broke. The flag says whether the request had been sent.
     Connection(String, bool),
     /// The node answered with an error.
     Refused(String),
@@ -145,14 +131,14 @@ struct Call {
     method: PeerMethod,
     attempts: usize,
     broken: usize,
-    /// A connection broke after the request had gone over it.
+    /// A connection broke after the request was sent.
     maybe: bool,
     /// All attempts were made.
     complete: bool,
     tell: Option<oneshot::Sender<Result<Bytes, PeerError>>>,
 }
 
-/// All cables.
+/// All links and the messages in flight.
 pub struct NetworkState {
     /// The networks, best first.
     pub networks: Vec<NetworkName>,
@@ -160,22 +146,22 @@ pub struct NetworkState {
     queue: BinaryHeap<Reverse<Due>>,
     number: u64,
     calls: BTreeMap<u64, Call>,
-    /// Served and not answered: call, attempt → (from, to, over).
+    /// Requests being served: call, attempt → (from, to, over).
     serving: BTreeMap<(u64, usize), (usize, usize, NetworkName)>,
-    /// Where datagrams go, by machine.
+    /// Each machine's datagram socket.
     sockets: BTreeMap<usize, mpsc::Sender<Datagram>>,
-    /// Between two attempts of a call.
+    /// The delay between two attempts of a call.
     hedge: Duration,
-    /// What arrived while the machine did not move.
+    /// Messages that arrived while a machine was frozen.
     held: BTreeMap<usize, Vec<Parcel>>,
-    /// The paths beside the networks.
+    /// The out-of-band paths.
     pub aside: Aside,
-    /// Bytes of the shortest call that Raft's log came with: one with no entry in it.
+    /// The size in bytes of the shortest AppendEntries call: one without entries.
     pub beat: usize,
 }
 
 impl NetworkState {
-    /// Cables between all machines over all networks, in order.
+    /// Healthy links between all machines on all networks.
     #[must_use]
     pub fn new(networks: Vec<NetworkName>, hedge: Duration) -> Self {
         Self {
@@ -193,18 +179,17 @@ impl NetworkState {
         }
     }
 
-    /// How a wire is.
     #[must_use]
     pub fn quality(&self, from: usize, to: usize, over: &NetworkName) -> Quality {
         self.wires.get(&(from, to, over.clone())).copied().unwrap_or(GOOD)
     }
 
-    /// Changes a wire.
+    /// Changes one direction of a path.
     pub fn set(&mut self, from: usize, to: usize, over: &NetworkName, change: impl FnOnce(&mut Quality)) {
         change(self.wires.entry((from, to, over.clone())).or_insert(GOOD));
     }
 
-    /// All wires are in order again.
+    /// Restores all links.
     pub fn heal(&mut self) {
         self.wires.clear();
         self.aside.garbage.clear();
@@ -217,7 +202,7 @@ impl NetworkState {
         self.sockets.insert(at, socket);
     }
 
-    /// A machine's processes are gone: who waits for an answer from it hears of a broken connection.
+    /// A machine's processes have died: pending callers see a broken connection.
     pub fn process_gone(&mut self, at: usize, now: u64) {
         self.sockets.remove(&at);
         self.calls.retain(|_, call| call.from != at);
@@ -233,7 +218,7 @@ impl NetworkState {
         }
     }
 
-    /// A machine is off: nobody is told anything.
+    /// A machine is off: pending callers are not notified.
     pub fn forget(&mut self, at: usize) {
         self.sockets.remove(&at);
         self.calls.retain(|_, call| call.from != at);
@@ -241,13 +226,13 @@ impl NetworkState {
         self.held.remove(&at);
     }
 
-    /// Puts something on its way.
+    /// Queues a message for delivery at the time `at`.
     pub(super) fn push(&mut self, at: u64, parcel: Parcel) {
         self.number += 1;
         self.queue.push(Reverse(Due { at, number: self.number, parcel }));
     }
 
-    /// What has arrived by now.
+    /// Takes the messages that are due.
     pub fn arrived(&mut self, now: u64) -> Vec<Parcel> {
         let mut parcels = Vec::new();
         while self.queue.peek().is_some_and(|Reverse(due)| due.at <= now) {
@@ -258,7 +243,7 @@ impl NetworkState {
         parcels
     }
 
-    /// Keeps what arrived for a machine that does not move: as much as buffers hold.
+    /// Buffers a message for a frozen machine, up to the buffer size.
     pub fn hold(&mut self, at: usize, parcel: Parcel) {
         let held = self.held.entry(at).or_default();
         if held.len() < 200 {
@@ -266,19 +251,19 @@ impl NetworkState {
         }
     }
 
-    /// What was kept for a machine.
+    /// Takes the messages buffered for a machine.
     pub fn release(&mut self, at: usize) -> Vec<Parcel> {
         self.held.remove(&at).unwrap_or_default()
     }
 
-    /// Hands a datagram to the node's socket; a full one loses it.
+    /// Delivers a datagram to the node's socket, or drops it if the socket is full.
     pub fn hand_over(&self, to: usize, datagram: Datagram) {
         if let Some(socket) = self.sockets.get(&to) {
             let _ = socket.try_send(datagram);
         }
     }
 
-    /// An answer has arrived, or the news of a broken connection.
+    /// Handles a reply or a broken connection.
     pub fn answered(&mut self, number: u64, answer: Result<Bytes, Broken>) {
         let Some(call) = self.calls.get_mut(&number) else { return };
         let outcome = match answer {
@@ -287,9 +272,10 @@ impl NetworkState {
             Err(Broken::Connection(why, sent)) => {
                 call.broken += 1;
                 call.maybe |= sent;
-                // As the real transport: no other path's answer tells whether it was done.
+                // Like the real transport: no reply on another path can tell whether the proposal was
+                // applied.
                 let over = sent && call.method == PeerMethod::Propose;
-                // As the real transport: when every path is broken, there will be no answer.
+                // Like the real transport: the call fails once every path is broken.
                 if !(over || call.complete && call.broken >= call.attempts) {
                     return;
                 }
@@ -309,7 +295,7 @@ impl NetworkState {
 }
 
 impl State {
-    /// When something of this length sent now arrives; never, when the wire is cut or it is too long.
+    /// The arrival time of a message sent now; `None` if the link is cut or the message is too large.
     fn arrival(
         &mut self,
         from: usize,
@@ -336,7 +322,7 @@ impl State {
         Some(self.now + STEP + millis * 1_000_000)
     }
 
-    /// Puts a datagram on a wire.
+    /// Sends a datagram.
     pub fn send_datagram(&mut self, from: usize, to: usize, over: &NetworkName, body: &[u8]) {
         if is_aside(over) {
             return self.send_aside(from, to, over, body);
@@ -355,7 +341,7 @@ impl State {
         }
     }
 
-    /// An answer goes back where its request came from.
+    /// Sends a reply over the path of its request.
     pub fn send_reply(&mut self, call: u64, attempt: usize, answer: Result<Bytes, Broken>) {
         let Some((from, to, over)) = self.network.serving.remove(&(call, attempt)) else { return };
         let length = answer.as_ref().map_or(0, Bytes::len);
@@ -364,7 +350,7 @@ impl State {
         }
     }
 
-    /// Nobody listens there: the machine refuses the connection.
+    /// Refuses a connection, because no node is listening.
     pub fn refuse(&mut self, from: usize, to: usize, over: &NetworkName, call: u64, attempt: usize) {
         if let Some(at) = self.arrival(to, from, over, 0, true) {
             let answer = Err(Broken::Connection("connection refused".into(), false));
@@ -373,7 +359,7 @@ impl State {
     }
 }
 
-/// A machine's network, as its node's ports.
+/// Implements a node's network ports.
 pub struct Ports {
     world: World,
     at: usize,
@@ -450,7 +436,7 @@ impl PeerTransport for Ports {
             }
             std::future::pending::<()>().await;
         };
-        // As the real transport: a snapshot may take minutes, but not without moving.
+        // Like the real transport: a snapshot may take minutes, but must not stall.
         let ttl = if method == PeerMethod::Snapshot { ttl.min(STALL) } else { ttl };
         let outcome = tokio::select! {
             biased;

@@ -1,49 +1,49 @@
-//! What a run is about: the mix of everything, or scripts that make one rule matter.
+//! Fault profiles: a random mix of all faults, or scripts that target one safety rule.
 
 use tasuki_core::config::TieBreak;
 
 use super::{dice::Dice, scripts};
 
-/// See the module.
+/// The kind of faults in a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Profile {
     /// Single faults of all kinds.
     Mixed,
     /// Leaders that are cut off before they hold a lease (R3).
     Deposed,
-    /// Leaders whom nobody answers (R1, R11).
+    /// Leaders that get no replies (R1, R11).
     Unanswered,
-    /// Clocks that run as far apart as they may, and some that stand still (R9, R38).
+    /// Clocks with the maximum drift, and clocks that stop (R9, R38).
     Clocks,
-    /// Servers that are heard again just when they are judged (R4).
+    /// Servers that reappear just as they are declared dead (R4).
     Judged,
-    /// Machines that boot again before anybody misses them (R5).
+    /// Machines that reboot before their absence is detected (R5).
     Restarts,
-    /// Servers that leave while something does not stop (R7).
+    /// Servers that leave while a resource does not stop (R7).
     Farewells,
-    /// Disks, group actors or long packets that hang while the rest goes on (R8).
+    /// Disks, group actors or large packets that hang while everything else works (R8).
     Behind,
-    /// Words that arrive long after they were said (R13).
+    /// Messages that arrive very late (R13).
     Late,
-    /// Operators who move groups all the time (R12, R13).
+    /// Operators that move groups constantly (R12, R13).
     Moves,
-    /// Two servers: claims while the other one comes back (R16).
+    /// Two servers: one claims the tie-break while the other returns (R16).
     Claims,
     /// Two servers: the record is lost, or another cluster's (R17, R24).
     Record,
-    /// Servers leave and return, come and go for good, and stores are lost (R15, R22, R23).
+    /// Servers leave and return, are removed and added, and lose their stores (R15, R22, R23).
     Members,
-    /// Power goes right after something was acknowledged (R23).
+    /// Power loss just after an acknowledgement (R23).
     Forgets,
-    /// Two servers: one is put back to an older copy (R17, R23).
+    /// Two servers: one is restored from an older backup (R17, R23).
     Restored,
     /// Two servers with fences: one boots alone (R19).
     Fences,
-    /// Two servers with the unsafe echo: cables are pulled at one end.
+    /// Two servers with the unsafe ping tie-break: links are unplugged at one end.
     Pulls,
     /// One direction of one protocol is cut at a server (R8).
     OneWay,
-    /// The cluster's times are changed while it runs (R9).
+    /// The cluster's timing changes at run time (R9).
     Retimed,
     /// Leaders that fail while the log is idle and leases come from quorum checks (R2a, R11).
     QuorumChecks,
@@ -57,7 +57,6 @@ pub enum Profile {
     Agents,
 }
 
-/// All of them, with their names on the command line.
 pub const PROFILES: [(&str, Profile); 24] = [
     ("mixed", Profile::Mixed),
     ("deposed", Profile::Deposed),
@@ -98,8 +97,8 @@ impl Profile {
         PROFILES.iter().find(|(known, _)| *known == name).map(|(_, profile)| *profile)
     }
 
-    /// Whether single faults of all kinds come between the scripts. They would spoil what only works
-    /// undisturbed, and what the unsafe echo does not promise.
+    /// Whether random faults are injected between the scripts. They would disturb scripts that need a quiet
+    /// cluster, and exceed the guarantees of the unsafe ping tie-break.
     #[must_use]
     pub fn has_others(self) -> bool {
         !matches!(

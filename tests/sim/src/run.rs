@@ -1,4 +1,4 @@
-//! One run of the simulation, from its seed.
+//! One simulation run, determined by its seed.
 
 use std::{
     collections::BTreeMap,
@@ -31,36 +31,33 @@ use super::{
 };
 use crate::{invariants::Violation, twin};
 
-/// What to simulate.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// Everything follows from it.
+    /// Determines the whole run.
     pub seed: u64,
-    /// How many servers; from the seed when there is none.
+    /// The cluster size; chosen by the seed if `None`.
     pub servers: Option<usize>,
-    /// What breaks a tie of two.
+    /// The tie-break, for two servers.
     pub tie_break: TieBreak,
-    /// What it is about: see [`super::profile`]; `any` for what the seed chooses.
+    /// A name from [`super::profile`], or `any` to let the seed choose.
     pub profile: String,
-    /// Milliseconds in which things go wrong.
+    /// The duration of fault injection in milliseconds.
     pub faults: u64,
-    /// The cluster sets `detect` itself, and has come down to the least.
+    /// The cluster adapts `detect` itself and has reached the minimum.
     pub automatic: bool,
     /// Prints every line of the trace.
     pub aloud: bool,
-    /// A rule that is taken out: see `tasuki_core::planted`, and [`OUTSIDE`].
+    /// A disabled rule: see `tasuki_core::planted` and [`OUTSIDE`].
     pub planted: Option<String>,
 }
 
-/// Rules that are taken out of what is simulated around the nodes, not of the nodes.
+/// Rules that are disabled in the simulated environment rather than in the nodes.
 pub const OUTSIDE: [&str; 3] = ["R10", "R23", "R38"];
 
-/// What came of a run.
 #[derive(Clone, Debug)]
 pub struct Report {
-    /// What was broken.
     pub violation: Option<Violation>,
-    /// Stands for everything that happened.
+    /// A hash of the whole trace.
     pub hash: u64,
     /// Lines of the trace.
     pub lines: u64,
@@ -68,16 +65,16 @@ pub struct Report {
     pub millis: u64,
     /// Revisions of the registry.
     pub revisions: u64,
-    /// The last lines.
+    /// The last lines of the trace.
     pub tail: Vec<String>,
 }
 
-/// After the faults have ended, everything that can run runs within so many milliseconds.
+/// The liveness bound: milliseconds from the end of the faults until everything that can run does.
 const BOUND: u64 = 40_000;
-/// So long a cluster may take to form.
+/// The timeout for forming the cluster.
 const FORMING: u64 = 30_000;
 
-/// What panicked, in any task of this process.
+/// Panics of any task in this process.
 static PANICS: Mutex<Vec<String>> = Mutex::new(Vec::new());
 
 /// From here on a panic of any task is a violation.
@@ -96,7 +93,7 @@ pub fn run(options: &Options) -> Report {
     let servers = options.servers.unwrap_or(if dice.permille(700) { 3 } else { 5 });
     let mut config = configuration(servers, &options.tie_break);
     let profile = Profile::named(&options.profile, options.seed, servers, &options.tie_break);
-    // The other scripts cut networks only, and want a server silent by that.
+    // The other scripts cut only networks, and rely on that to silence a server.
     if matches!(profile, None | Some(Profile::Mixed | Profile::Members)) {
         aside::add(&mut config, options.seed);
     }
@@ -162,7 +159,7 @@ fn configuration(servers: usize, tie_break: &TieBreak) -> ClusterConfig {
     config
 }
 
-/// The witness that keeps the record of two: none of the machines.
+/// The witness that stores the tie-break record. It is not a simulated machine.
 fn keeper() -> ServerConfig {
     ServerConfig {
         number: 100,
@@ -249,7 +246,7 @@ fn panicked(driver: &mut Driver) -> bool {
     !panics.is_empty()
 }
 
-/// Founds the cluster, and lets everybody join in order of their numbers.
+/// Bootstraps the cluster and joins the other servers in order.
 fn form(driver: &mut Driver) -> bool {
     let servers = driver.hosts.len();
     driver.world.state().machines[0].joined = true;
@@ -277,8 +274,8 @@ fn form(driver: &mut Driver) -> bool {
     whole
 }
 
-/// Which node runs on the first machine, and which ownership each group has: the same as long as nothing
-/// is stopped there.
+/// The first machine's incarnation and each group's epoch, which stay constant unless something is stopped
+/// there.
 fn began(driver: &Driver) -> (u64, Vec<Epoch>) {
     let groups = driver.newest.groups.values().map(|entry| entry.ownership.value.epoch).collect();
     (driver.world.state().machines[0].incarnation, groups)
@@ -298,7 +295,7 @@ fn joins(driver: &mut Driver, server: &ServerName) -> bool {
     driver.until(FORMING, move |driver| driver.newest.presence(&server).is_some())
 }
 
-/// Everything is in order again, and an operator wants everything to run.
+/// Repairs all faults and requests that everything runs.
 fn heal(driver: &mut Driver) {
     driver.forget_deeds();
     (driver.quiet, driver.idle) = (None, false);
@@ -336,7 +333,7 @@ fn heal(driver: &mut Driver) {
     mend(driver);
 }
 
-/// Repeated, because a server may still be leaving, or the one that was asked may not answer.
+/// Repeats, because a server may still be leaving, or the one asked may not answer.
 fn mend(driver: &mut Driver) {
     members::all_in(driver);
     faults::restart_guards(driver);
@@ -359,7 +356,7 @@ fn mend(driver: &mut Driver) {
     driver.later(2000, mend);
 }
 
-/// What does not run and should.
+/// Describes something that should be running and is not.
 fn unsettled(driver: &mut Driver) -> Option<String> {
     let registry = driver.newest.clone();
     if registry.revision.0 == 0 {
@@ -397,7 +394,7 @@ fn unsettled(driver: &mut Driver) -> Option<String> {
     None
 }
 
-/// Clients on every server, for as long as things go wrong.
+/// Runs clients on every server until the faults end.
 fn clients(driver: &mut Driver, mut dice: Dice, until: u64) {
     if driver.now() >= until {
         return;
@@ -409,14 +406,14 @@ fn clients(driver: &mut Driver, mut dice: Dice, until: u64) {
     driver.later(pause, move |driver| clients(driver, dice, until));
 }
 
-/// One last read on every server: what was ever acknowledged is there.
+/// A final read on every server, which must see every acknowledged write.
 fn last_read(driver: &mut Driver) {
     for at in 0..driver.hosts.len() {
         operation(driver, at, Kind::Read, None);
     }
 }
 
-/// Clients that decide by what they have read: a while ago, on one server, and told to another.
+/// Clients that read from one server and later submit a conditional write to another.
 fn deciders(driver: &mut Driver, mut dice: Dice, until: u64) {
     if driver.now() >= until {
         return;
@@ -434,7 +431,7 @@ fn deciders(driver: &mut Driver, mut dice: Dice, until: u64) {
     driver.later(pause, move |driver| deciders(driver, dice, until));
 }
 
-/// What changes often.
+/// Frequently changing keys.
 fn hot(state: &Registry) -> Vec<Key> {
     let groups =
         state.groups.keys().flat_map(|group| [Key::Ownership(group.clone()), Key::Report(group.clone())]);
@@ -481,7 +478,7 @@ fn next_operation() -> u64 {
     NEXT.fetch_add(1, std::sync::atomic::Ordering::Relaxed)
 }
 
-/// The tie-breaks by the words of the command line.
+/// The tie-breaks by their command-line names.
 #[must_use]
 pub fn tie_breaks() -> BTreeMap<&'static str, TieBreak> {
     BTreeMap::from([

@@ -1,7 +1,7 @@
-//! Faults that come together, so that one rule matters: a script waits for a moment, and lets happen
-//! then what harms most. Between scripts come single faults of the ordinary mix.
+//! Fault scripts, each of which targets one safety rule: a script waits for the worst moment and then injects
+//! its faults. Random single faults occur between scripts.
 //!
-//! A script looks at what the simulation knows, but does only what could happen to real machines.
+//! A script may read the simulation's global state, but does only what could happen to real machines.
 
 pub(super) mod detect;
 mod halves;
@@ -34,7 +34,7 @@ use super::{
     world::State,
 };
 
-/// A script: how it is begun, and milliseconds until the next may begin.
+/// Starts a script; returns the milliseconds until the next may start.
 type Script = fn(&mut Driver, &mut Dice) -> u64;
 
 fn of(profile: Profile) -> &'static [Script] {
@@ -66,7 +66,7 @@ fn of(profile: Profile) -> &'static [Script] {
     }
 }
 
-/// Begins scripts of a profile, one after the other.
+/// Runs the scripts of a profile in sequence.
 pub fn begin(driver: &mut Driver, mut dice: Dice, until: u64, profile: Profile) {
     if driver.now() >= until {
         return;
@@ -82,7 +82,7 @@ pub fn begin(driver: &mut Driver, mut dice: Dice, until: u64, profile: Profile) 
     driver.later(pause, move |driver| begin(driver, dice, until, profile));
 }
 
-/// Looks every millisecond, for so many of them, and does something once.
+/// Polls a condition every millisecond, up to a limit, and runs an action once when it holds.
 fn when(
     driver: &mut Driver,
     millis: u64,
@@ -96,7 +96,7 @@ fn when(
     }
 }
 
-/// Who decides, as it says itself.
+/// The machine that considers itself the leader.
 fn leader(driver: &Driver) -> Option<usize> {
     let leads = |at: &usize| {
         let node = driver.node(*at)?;
@@ -115,7 +115,7 @@ fn alone(at: usize, driver: &Driver) -> Vec<(usize, usize)> {
     between(&BTreeSet::from([at]), driver.hosts.len())
 }
 
-/// Changes cables until they are changed again.
+/// Changes links until further notice.
 fn set(driver: &mut Driver, pairs: &[(usize, usize)], change: impl Fn(&mut Quality)) {
     let nets = networks(driver);
     let mut state = driver.world.state();
@@ -130,7 +130,7 @@ fn mend(driver: &mut Driver, pairs: &[(usize, usize)]) {
     set(driver, pairs, |quality| *quality = GOOD);
 }
 
-/// Whether the registry has a life of this server later than this one, as up.
+/// Whether the registry shows the server as up with an incarnation later than `before`.
 fn is_up_anew(driver: &Driver, at: usize, before: u64) -> bool {
     let name = &driver.world.state().machines[at].name.clone();
     driver.newest.presence(name).is_some_and(|presence| presence.up && presence.incarnation.0 > before)
@@ -144,7 +144,7 @@ fn leased(driver: &Driver, at: usize) -> bool {
     driver.world.state().machines[at].lease().is_some()
 }
 
-/// Leadership is handed over, as a server that leaves does.
+/// Transfers leadership, as a leaving server does.
 fn hand_over(driver: &Driver, from: usize, to: usize) {
     let to = driver.world.state().machines[to].raft_id;
     let (Some(node), Some(host)) = (driver.node(from), &driver.hosts[from]) else { return };
@@ -163,8 +163,8 @@ fn power_cycle(driver: &mut Driver, at: usize, back: u64) {
     }
 }
 
-/// R3: one that has just come to lead, and has no lease of its own that would end it, is cut off. It
-/// holds the others for lost; then it hears of the next leader.
+/// R3: a new leader is cut off before it holds a lease whose expiry would stop it. It considers the others
+/// dead, and then learns of the next leader.
 fn deposed(driver: &mut Driver, dice: &mut Dice) -> u64 {
     let Some(old) = leader(driver) else { return 200 };
     let at = other(driver, dice, old);
@@ -180,7 +180,7 @@ fn deposed(driver: &mut Driver, dice: &mut Dice) -> u64 {
         move |driver| is_up_anew(driver, at, before),
         move |driver| {
             say(driver, &format!("leadership goes to {}", name(driver, at)));
-            // Its first round takes longer than a beat, so that it leads for a moment without a lease.
+            // Its first round takes longer than a heartbeat interval, so it briefly leads without a lease.
             set(driver, &cables, |quality| quality.delay = (30, 40));
             hand_over(driver, leader(driver).unwrap_or(old), at);
             when(
@@ -198,8 +198,8 @@ fn deposed(driver: &mut Driver, dice: &mut Dice) -> u64 {
     3500 + cut + dice.between(500, 1500)
 }
 
-/// R4: a server that has just started is not heard for a whole takeover wait; it is, just when the
-/// judgement is on its way and disks are slow.
+/// R4: a freshly started server is silent for a whole takeover wait, and reappears while slow disks delay the
+/// commit that declares it dead.
 fn judged(driver: &mut Driver, dice: &mut Dice) -> u64 {
     let Some(old) = leader(driver) else { return 200 };
     let at = other(driver, dice, old);
@@ -230,7 +230,7 @@ fn judged(driver: &mut Driver, dice: &mut Dice) -> u64 {
     5500 + dice.between(0, 1500)
 }
 
-/// R5: a server boots again before anybody misses it, and its calls are late while its datagrams pass.
+/// R5: a server reboots before its absence is detected, and its calls are delayed while its datagrams pass.
 fn restart(driver: &mut Driver, dice: &mut Dice) -> u64 {
     let runs = |driver: &Driver, at: usize| !driver.world.state().machines[at].running.is_empty();
     let owners: Vec<usize> = (0..driver.hosts.len()).filter(|at| runs(driver, *at)).collect();
@@ -243,14 +243,14 @@ fn restart(driver: &mut Driver, dice: &mut Dice) -> u64 {
     set(driver, &others, move |quality| quality.stuck = (least, most));
     let back = dice.between(20, 400);
     power_cycle(driver, at, back);
-    // Once it runs something again, it is the last to hear whose that is.
+    // Once it runs a group again, it is the last to learn of ownership changes.
     let late = move |driver: &mut Driver| set(driver, &inward, |quality| quality.stuck = (300, 500));
     when(driver, 1500, move |driver| runs(driver, at), late);
     driver.later(3500, move |driver| mend(driver, &cables));
     4000 + dice.between(0, 1500)
 }
 
-/// R7: a server leaves while something on it does not stop, and answers to it are late.
+/// R7: a server leaves while one of its resources does not stop, and replies to it are delayed.
 fn farewell(driver: &mut Driver, dice: &mut Dice) -> u64 {
     let at = machine(driver, dice);
     let runs = {
@@ -280,7 +280,7 @@ fn farewell(driver: &mut Driver, dice: &mut Dice) -> u64 {
     8500 + dice.between(0, 1000)
 }
 
-/// An operator wants everything to run again.
+/// Requests that all groups run again.
 fn wish_everything(driver: &mut Driver) {
     let registry = driver.newest.clone();
     let Some(at) = (0..driver.hosts.len()).find(|at| driver.node(*at).is_some()) else { return };
@@ -298,8 +298,8 @@ fn wish_everything(driver: &mut Driver) {
     }
 }
 
-/// R13: the word of an owner is on its way for so long that it has given up waiting, has said it anew,
-/// and owns the group again when the first word arrives.
+/// R13: an owner's report is delayed for so long that the owner times out, repeats it, and owns the group
+/// again when the original arrives.
 fn late_word(driver: &mut Driver, dice: &mut Dice) -> u64 {
     let Some(leads) = leader(driver) else { return 200 };
     let registry = driver.newest.clone();
@@ -310,7 +310,7 @@ fn late_word(driver: &mut Driver, dice: &mut Dice) -> u64 {
         })
         .collect();
     let Some((group, owner)) = dice.pick(&owned).cloned() else {
-        // Leadership goes where nothing runs.
+        // Move leadership to a server that runs nothing.
         let at = other(driver, dice, leads);
         hand_over(driver, leads, at);
         return 600;
@@ -332,7 +332,7 @@ fn late_word(driver: &mut Driver, dice: &mut Dice) -> u64 {
     late + 1500 + dice.between(0, 1000)
 }
 
-/// R12, R13: operators move groups to and fro, and calls are late.
+/// R12, R13: operators move groups back and forth while calls are delayed.
 fn moves(driver: &mut Driver, dice: &mut Dice) -> u64 {
     let (one, to) = pair(driver, dice);
     let most = dice.between(10, 400);
@@ -341,8 +341,8 @@ fn moves(driver: &mut Driver, dice: &mut Dice) -> u64 {
     dice.between(50, 500)
 }
 
-/// R16: one of two hears nothing for as long as it waits before it claims; while it asks the tie-break,
-/// which the leader does not reach, it hears the leader again.
+/// R16: one of two servers is isolated for its whole claim delay. While it asks the tie-break, which the
+/// leader cannot reach, it hears the leader again.
 fn claim_while_it_returns(driver: &mut Driver, dice: &mut Dice) -> u64 {
     let Some(leads) = leader(driver) else { return 200 };
     let cables = alone(leads, driver);
@@ -362,8 +362,8 @@ fn claim_while_it_returns(driver: &mut Driver, dice: &mut Dice) -> u64 {
     3500 + dice.between(0, 1500)
 }
 
-/// R17, R24: after one of two has gone on alone, the record is gone, or another cluster's is found in
-/// its place.
+/// R17, R24: after one of two servers has continued alone, the record disappears or is replaced by another
+/// cluster's.
 fn record_lost(driver: &mut Driver, dice: &mut Dice) -> u64 {
     let all = driver.hosts.len();
     let (first, cut) = (machine(driver, dice), dice.between(1300, 2000));
@@ -377,7 +377,7 @@ fn record_lost(driver: &mut Driver, dice: &mut Dice) -> u64 {
         let before = if gone { state.votes.record.take() } else { mistake(&mut state) };
         state.say(if gone { "FAULT the record is gone" } else { "FAULT another cluster's record is there" });
         drop(state);
-        // Somebody sees the mistake, and puts it back.
+        // An operator notices the mistake and restores the record.
         driver.later(away + 2500, move |driver| {
             driver.world.state().votes.record = before;
         });
@@ -396,7 +396,7 @@ fn mistake(state: &mut State) -> Option<Record> {
     before
 }
 
-/// R15, R20, R22: a server leaves, is cut off meanwhile, and comes back.
+/// R15, R20, R22: a server is cut off while it leaves, and then returns.
 fn leave_and_return(driver: &mut Driver, dice: &mut Dice) -> u64 {
     let at = machine(driver, dice);
     let by = other(driver, dice, at);
@@ -411,7 +411,7 @@ fn leave_and_return(driver: &mut Driver, dice: &mut Dice) -> u64 {
     }
     let back = dice.between(1500, 4500);
     driver.later(back, faults::restart_guards);
-    // Once more when it comes back, while it is made a voter again.
+    // Cut it off again on its return, while it is being promoted to voter.
     let (begins, lasts) = (back + dice.between(50, 900), dice.between(300, 2500));
     if dice.permille(700) {
         driver.later(begins, move |driver| {
@@ -422,7 +422,7 @@ fn leave_and_return(driver: &mut Driver, dice: &mut Dice) -> u64 {
     begins + lasts + dice.between(500, 2500)
 }
 
-/// R19: one of two is fenced off; the other goes on and loses its power; the first boots alone.
+/// R19: one of two servers is fenced; the other continues and loses power; the first boots alone.
 fn cold_start(driver: &mut Driver, dice: &mut Dice) -> u64 {
     let (first, second) = pair(driver, dice);
     let all = driver.hosts.len();
@@ -439,8 +439,8 @@ fn cold_start(driver: &mut Driver, dice: &mut Dice) -> u64 {
     off + dark + dice.between(2500, 4500)
 }
 
-/// With the unsafe echo as tie-break only what it can tell: a machine dies, or its own cable is pulled,
-/// which takes the gateway from it too. What it cannot tell, it is not asked here.
+/// Only faults that the unsafe ping tie-break can distinguish: a machine dies, or its own link is unplugged,
+/// which also cuts it off from the gateway.
 fn pull(driver: &mut Driver, dice: &mut Dice) -> u64 {
     let at = machine(driver, dice);
     if dice.permille(400) {
@@ -458,12 +458,13 @@ fn pull(driver: &mut Driver, dice: &mut Dice) -> u64 {
     driver.world.state().machines[at].no_echo = true;
     let pairs = alone(at, driver);
     wires(driver, pairs, millis, |quality| quality.cut = true);
-    // The gateway is the last to be seen again: a switch learns the own cluster first.
+    // The gateway becomes reachable last: a switch learns the cluster's own addresses first.
     driver.later(millis + 1500, move |driver| driver.world.state().machines[at].no_echo = false);
     millis + 4500 + dice.between(0, 1500)
 }
 
-/// Whether scripts that end a majority for long would leave two servers without a tie-break stuck.
+/// Whether a profile suits the cluster. A long loss of the majority would leave two servers without a
+/// tie-break stuck.
 #[must_use]
 pub fn fits(profile: Profile, servers: usize, tie_break: &TieBreak) -> bool {
     let record = matches!(tie_break, TieBreak::Witness { .. } | TieBreak::VotingFiles);

@@ -1,12 +1,11 @@
-//! What happened, in order: a number that two runs of one seed must agree on, the last lines for
-//! whoever looks at a failure, and all of them when asked for.
+//! The trace of a run: a hash that must be equal for two runs of one seed, the last lines for failure
+//! reports, and optionally all lines on standard output.
 
 use std::collections::VecDeque;
 
-/// Lines that a failure shows.
+/// The number of lines shown on a failure.
 const KEPT: usize = 160;
 
-/// See the module.
 #[derive(Debug)]
 pub struct Trace {
     hash: u64,
@@ -22,7 +21,7 @@ impl Trace {
         Self { hash: 0xcbf2_9ce4_8422_2325, lines: 0, last: VecDeque::new(), aloud }
     }
 
-    /// One more line, at `now` nanoseconds.
+    /// Appends a line at `now` nanoseconds.
     pub fn say(&mut self, now: u64, line: &str) {
         let line = format!("{:>10.3} {line}", now as f64 / 1e9);
         for byte in line.bytes() {
@@ -38,19 +37,17 @@ impl Trace {
         self.last.push_back(line);
     }
 
-    /// Stands for everything that was said.
+    /// A hash of all lines.
     #[must_use]
     pub fn hash(&self) -> u64 {
         self.hash
     }
 
-    /// How many lines there were.
     #[must_use]
     pub fn lines(&self) -> u64 {
         self.lines
     }
 
-    /// The last lines.
     #[must_use]
     pub fn tail(&self) -> Vec<String> {
         self.last.iter().cloned().collect()

@@ -1,6 +1,6 @@
-//! What lies outside of the servers and is shared by them: the tie-break record at a witness or in
-//! voting files, and fencing devices. They answer late, not at all, or after having done it; what was
-//! asked of them is done also when nobody waits for it any more.
+//! Simulated shared devices: the tie-break record, at a witness or in voting files, and fencing devices. They
+//! may answer late, never, or lose the reply after acting. A request takes effect even if its caller has
+//! stopped waiting.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -21,32 +21,30 @@ use super::{
     world::{STEP, State, World},
 };
 
-/// See the module.
 #[derive(Default)]
 pub struct VotesState {
-    /// The record.
     pub record: Option<Record>,
-    /// Every record that there was.
+    /// The record's history.
     pub records: Vec<Record>,
     /// Machines that cannot reach it.
     pub unreachable: BTreeMap<usize, bool>,
-    /// Milliseconds until it answers, at most.
+    /// The maximum latency in milliseconds.
     pub delay: u64,
-    /// Of a thousand swaps so many are done and not answered.
+    /// Swaps per thousand that succeed without a reply.
     pub unclear: u64,
-    /// Of a thousand blocks so many are read torn, which leaves them out.
+    /// Block reads per thousand that are torn and therefore ignored.
     pub torn: u64,
     /// Fencing devices work.
     pub fences: bool,
-    /// Machines that a device has switched off, and nobody has switched on again.
+    /// Machines that a device has powered off and that are still off.
     pub switched_off: BTreeSet<usize>,
     blocks: BTreeMap<PathBuf, BTreeMap<u32, DiskBeat>>,
     number: u64,
-    /// What was asked and has not arrived, by its time.
+    /// Requests in flight, by arrival time.
     asked: BTreeMap<(u64, u64), Asked>,
 }
 
-/// Something that a machine asked of the votes.
+/// A machine's request to a shared device.
 struct Asked {
     by: usize,
     what: Deed,
@@ -59,8 +57,7 @@ enum Deed {
 }
 
 impl VotesState {
-    /// Somebody has mistaken the record's place for another cluster's: until it is put back, this
-    /// other one's is found there.
+    /// Simulates a misconfiguration: another cluster's record replaces this one's until it is restored.
     pub fn mistake(&mut self) -> Option<Record> {
         let before = self.record.clone();
         if let Some(record) = &mut self.record {
@@ -71,14 +68,14 @@ impl VotesState {
 }
 
 impl State {
-    /// What has arrived at witness, files and devices by now is done.
+    /// Executes the requests that have reached the witness, files and devices.
     pub fn votes_turn(&mut self) {
         let due: Vec<Asked> = {
             let later = self.votes.asked.split_off(&(self.now + 1, 0));
             std::mem::replace(&mut self.votes.asked, later).into_values().collect()
         };
         for asked in due {
-            // Whoever asked may not wait any more.
+            // The caller may have stopped waiting.
             match asked.what {
                 Deed::Read(tell) => drop(tell.send(self.votes.record.clone())),
                 Deed::Swap { from, to, tell } => {
@@ -119,14 +116,13 @@ impl State {
     }
 }
 
-/// The ports of one machine.
+/// Implements one machine's tie-break and fencing ports.
 pub struct Ports {
     world: World,
     at: usize,
 }
 
 impl Ports {
-    /// The ports of a machine.
     #[must_use]
     pub fn new(world: World, at: usize) -> Self {
         Self { world, at }
@@ -136,7 +132,7 @@ impl Ports {
         self.world.state().votes.unreachable.get(&self.at).copied().unwrap_or(false)
     }
 
-    /// The way there or back.
+    /// One direction of the round trip.
     async fn reach(&self) -> Result<(), RegisterError> {
         let takes = {
             let mut state = self.world.state();
@@ -147,7 +143,7 @@ impl Ports {
         if self.is_cut_off() { Err(RegisterError::Unreachable("cut off".into())) } else { Ok(()) }
     }
 
-    /// Asks, and waits for the answer.
+    /// Sends a request and waits for the reply.
     async fn ask<T>(&self, what: impl FnOnce(oneshot::Sender<T>) -> Deed) -> Result<T, RegisterError> {
         if self.is_cut_off() {
             return Err(RegisterError::Unreachable("cut off".into()));

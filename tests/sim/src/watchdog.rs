@@ -1,7 +1,7 @@
 //! A guard that crashes, and the watchdog that resets its machine (R9, R10).
 //!
-//! Every machine has a watchdog when the cluster is configured with one. The guard pets it by the real rule and by
-//! the times that its node told it last, which may be older than the cluster's.
+//! Every machine has a watchdog when the cluster is configured with one. The guard pets it by the real rule,
+//! using the last timing that its node sent, which may be older than the cluster's.
 
 use std::time::Duration;
 

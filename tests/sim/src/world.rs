@@ -1,5 +1,5 @@
-//! Everything outside of the nodes, in one place: machines, cables, disks, votes. Ports and driver
-//! share it; there is one thread, so its lock is never waited for.
+//! All state outside the nodes: machines, links, disks and shared devices. The ports and the driver share it
+//! on one thread, so its lock is never contended.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -14,32 +14,29 @@ use super::{
     votes::VotesState,
 };
 
-/// Nanoseconds of a step of the simulation.
+/// The length of a simulation step in nanoseconds.
 pub const STEP: u64 = 1_000_000;
 
-/// The world, as ports hold it.
+/// A shared handle to the state.
 #[derive(Clone)]
 pub struct World(Arc<Mutex<State>>);
 
-/// What is in it.
 pub struct State {
     /// True time, which no machine knows.
     pub now: u64,
-    /// Chance.
     pub dice: Dice,
-    /// What happened.
     pub trace: Trace,
-    /// Cables, and what is on them.
+    /// Links and messages in flight.
     pub network: NetworkState,
     /// Machines, by number from zero.
     pub machines: Vec<MachineState>,
     /// Tie-break records, voting files and fencing devices.
     pub votes: VotesState,
-    /// Guards take far longer than their budget (a planted fault).
+    /// Guards far exceed their budget (an injected bug).
     pub slow_guards: bool,
-    /// Guards do not notice that the clock stood still (a planted fault).
+    /// Guards do not detect a stopped clock (an injected bug).
     pub blind_guards: bool,
-    /// What the invariants have not looked at yet.
+    /// Events that the invariants have not checked yet.
     pub facts: Vec<Fact>,
 }
 
@@ -61,14 +58,14 @@ impl World {
         })))
     }
 
-    /// The world, for a moment.
+    /// Locks the state.
     pub fn state(&self) -> MutexGuard<'_, State> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl State {
-    /// Notes that something happened on a machine.
+    /// Records an event on a machine.
     pub fn happened(&mut self, machine: usize, what: What) {
         let fact = Fact { at: self.now, machine, what };
         if let Some(line) = fact.line(&self.machines) {
@@ -77,7 +74,7 @@ impl State {
         self.facts.push(fact);
     }
 
-    /// Notes what the simulation itself does.
+    /// Adds an action of the simulator itself to the trace.
     pub fn say(&mut self, line: &str) {
         let now = self.now;
         self.trace.say(now, line);

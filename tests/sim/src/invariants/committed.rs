@@ -1,5 +1,5 @@
-//! Committed means kept: what one server has applied at an index or a revision, every other one has
-//! there too, for ever. Two majorities would show here. Source: R14 to R16, R20, R23.
+//! Committed entries are permanent: all servers apply the same entry at an index and reach the same state at
+//! a revision. Two disjoint quorums would violate this. Rules R14 to R16, R20, R23.
 
 use std::{collections::BTreeMap, io};
 
@@ -11,16 +11,15 @@ use crate::{
     world::State,
 };
 
-/// See the module.
 #[derive(Default)]
 pub struct Committed {
-    /// The term of each committed index, and who showed it first.
+    /// The term of each committed index, and the machine that reported it first.
     terms: BTreeMap<u64, (u64, usize)>,
-    /// The digest of the registry at each revision, and who showed it first.
+    /// The registry's digest at each revision, and the machine that reported it first.
     digests: BTreeMap<u64, (u64, usize)>,
 }
 
-/// A digest that needs no copy (FNV-1a).
+/// A streaming digest (FNV-1a).
 struct Sum(u64);
 
 impl io::Write for Sum {
@@ -65,7 +64,7 @@ impl Invariant for Committed {
                 }
             }
             What::Applied(state) => {
-                // The history is what most of it is, and its end says enough.
+                // The history is most of the state, and its last entry is enough.
                 let last = state.history.back().map(|change| change.revision);
                 let sum = digest(&(
                     &state.servers,

@@ -1,4 +1,4 @@
-//! What was decided by something that was read holds only while that has not moved. Source: R12.
+//! A decision is accepted only if the keys that it read have not changed since. Rule R12.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,12 +11,11 @@ use crate::{
     world::State,
 };
 
-/// See the module.
 #[derive(Default)]
 pub struct Fresh {
-    /// Accepted decisions: what they named, when it was read, when they were accepted.
+    /// Accepted decisions: the key, the revision read, and the revision of acceptance.
     decisions: Vec<(Key, u64, u64)>,
-    /// When what somebody named was changed, as nodes have shown it.
+    /// The revisions at which those keys changed, as reported by nodes.
     changes: BTreeMap<Key, BTreeSet<u64>>,
 }
 
@@ -40,8 +39,8 @@ impl Invariant for Fresh {
             What::Client(op) => {
                 let Some((key, read)) = &op.named else { return Ok(()) };
                 self.changes.entry(key.clone()).or_default();
-                // What was not there when it was read has no revision: what stood there before a server was
-                // taken out was something else.
+                // A key that was absent when read has no revision; a value from before its server's removal
+                // is unrelated.
                 if let Some(Outcome::Written(accepted)) = &op.outcome
                     && *read > 0
                 {
@@ -63,7 +62,7 @@ impl Invariant for Fresh {
                 ));
             }
         }
-        // Everybody shows what came before soon.
+        // Nodes report earlier changes promptly, so old decisions can be dropped.
         let excess = self.decisions.len().saturating_sub(50);
         self.decisions.drain(..excess);
         Ok(())

@@ -12,7 +12,6 @@ const SECOND: Duration = Duration::from_secs(1);
 /// Timer wakeups in a second, once a stop is overdue by a second. Each stuck resource needs two at most.
 const MOST_WAKEUPS: u64 = 20;
 
-/// See the module.
 #[derive(Default)]
 pub struct GuardSleeps {
     /// By machine: when the present second began, and the guard's wakeups until then.

@@ -1,6 +1,6 @@
-//! Leases never overlap takeovers: when a server is judged lost because its lease ran out, its lease
-//! and its guard's budget have passed on its own clock, and nothing of it runs. And nothing runs
-//! without a lease for longer than the budget. Source: R1 to R6, R9, R10.
+//! Leases never overlap takeovers: when a server is declared dead by lease expiry, its lease and guard budget
+//! have passed on its own clock and it runs nothing. No resource runs without a lease for longer than the
+//! budget. Rules R1 to R6, R9, R10.
 
 use std::collections::BTreeSet;
 
@@ -13,22 +13,20 @@ use crate::{
     world::{STEP, State},
 };
 
-/// See the module.
 pub struct Lease {
     lease: u64,
     budget: u64,
-    /// The newest judgements looked at, by machine.
+    /// The latest declaration of death that was checked, by machine.
     judged: Vec<u64>,
-    /// The incarnation that each machine's node has presented.
+    /// The incarnation that each machine's node has registered.
     presented: Vec<u64>,
     /// The machines whose present boot the registry has accepted.
     accepted: BTreeSet<usize>,
-    /// Since when something runs without a lease, by machine, on its own clock.
+    /// Since when a resource has run without a lease, by machine, on its own clock.
     bare: Vec<Option<u64>>,
 }
 
 impl Lease {
-    /// With the times of this cluster.
     pub fn new(timing: &Timing) -> Self {
         let nanos = |span: std::time::Duration| u64::try_from(span.as_nanos()).unwrap_or(u64::MAX);
         Self {
@@ -43,7 +41,7 @@ impl Lease {
 }
 
 impl Lease {
-    /// R4: nothing brings the lease of a judged incarnation back.
+    /// R4: an incarnation that was declared dead never regains its lease.
     fn renewed_after_judgement(&self, world: &State) -> Result<(), String> {
         for (at, machine) in world.machines.iter().enumerate() {
             let presented = self.presented.get(at).copied().unwrap_or(0);
@@ -82,7 +80,7 @@ impl Invariant for Lease {
     fn look(&mut self, fact: &Fact, world: &State) -> Result<(), String> {
         if let What::Started { which, leased: false, .. } = &fact.what {
             let machine = &world.machines[fact.machine];
-            // Frozen between looking at the lease and starting: the guard ends it (R36).
+            // Frozen between the lease check and the start: the guard stops it (R36).
             if machine.thawed.is_none_or(|(at, _)| fact.at > at + self.lease) {
                 return Err(format!("{} started {}/{} without a lease", machine.name, which.0, which.1));
             }
@@ -114,7 +112,7 @@ impl Invariant for Lease {
                 continue;
             }
             self.judged[at] = incarnation;
-            // A clock that stood still is R38's; what does not move runs nothing now (R36).
+            // R38 covers a stopped clock; a frozen machine executes nothing (R36).
             let stood = machine.thawed.is_some_and(|(thawed, how)| {
                 let jump = how == Freeze::Clock;
                 let over = thawed + self.budget + if jump { 5 * STEP } else { self.lease };
@@ -146,7 +144,7 @@ impl Invariant for Lease {
                 self.bare[at] = None;
                 continue;
             }
-            // Counted anew from the thaw, or from the next guard's start. A takeover must still wait.
+            // The count restarts at the thaw or at the next guard's start. A takeover must still wait.
             if !machine.moves() || machine.guard_crashed {
                 self.bare[at] = None;
                 continue;

@@ -11,7 +11,6 @@ use crate::{
     world::{STEP, State},
 };
 
-/// See the module.
 pub struct Leftovers {
     budget: Duration,
     /// Since when a machine's guard has been cleaning up a group without an obstacle, by that machine's clock.
@@ -19,7 +18,6 @@ pub struct Leftovers {
 }
 
 impl Leftovers {
-    /// With the times of this cluster.
     pub fn new(timing: &Timing) -> Self {
         Self { budget: timing.guard_budget, cleaning: BTreeMap::new() }
     }

@@ -1,6 +1,6 @@
-//! The registry is linearizable, checked from what clients saw: every write has a place of its own
-//! in one order (its revision), every operation takes effect between its beginning and its end,
-//! what was acknowledged stays, and what was said not to be done is not. Source: R11, R13, R24.
+//! The registry is linearizable, judging by client histories: every write has a unique revision, every
+//! operation takes effect between its start and end, acknowledged writes persist, and rejected writes never
+//! appear. Rules R11, R13, R24.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,16 +11,15 @@ use crate::{
     world::State,
 };
 
-/// See the module.
 #[derive(Default)]
 pub struct Linear {
-    /// The highest revision that had been seen by anybody when an open operation began.
+    /// For each open operation, the highest revision that any client had seen when it began.
     floor: BTreeMap<u64, u64>,
-    /// The highest revision that any operation which has ended has seen.
+    /// The highest revision that any completed operation has seen.
     highest: u64,
     /// Acknowledged writes, by revision.
     written: BTreeMap<u64, u64>,
-    /// Writes that were said not to be done.
+    /// Writes that were reported as not applied.
     not_done: BTreeSet<u64>,
     /// Writes that began.
     begun: BTreeSet<u64>,

@@ -1,5 +1,5 @@
-//! What must always hold, each in a file of its own with the rules that it comes from. They look at
-//! facts as they happen, and know what no server knows: the true time, and everything at once.
+//! The invariants, one per file, each with the safety rules that it checks. They observe events as they
+//! happen, with the true time and the global state that no server has.
 
 mod committed;
 mod fresh;
@@ -24,16 +24,14 @@ use crate::{
     world::State,
 };
 
-/// Something that must not happen has happened.
+/// A violated invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// The invariant that saw it.
     pub invariant: &'static str,
-    /// The rules that it comes from.
+    /// The safety rules that it checks.
     pub rules: &'static str,
     /// When, in nanoseconds of true time.
     pub at: u64,
-    /// What.
     pub what: String,
 }
 
@@ -43,29 +41,21 @@ impl fmt::Display for Violation {
     }
 }
 
-/// One thing that must always hold.
+/// A property that must always hold.
 pub trait Invariant {
-    /// Its name.
     fn name(&self) -> &'static str;
-    /// Where it comes from.
+    /// The safety rules that it checks.
     fn rules(&self) -> &'static str;
-    /// Looks at something that happened.
-    ///
-    /// # Errors
-    /// What is wrong.
+    /// Checks an event. The error describes the violation.
     fn look(&mut self, fact: &Fact, world: &State) -> Result<(), String>;
-    /// From now on such times are to be allowed for.
+    /// Allows for this timing from now on.
     fn allow(&mut self, _timing: &Timing) {}
-    /// Looks at the end of every step.
-    ///
-    /// # Errors
-    /// What is wrong.
+    /// Checks the state at the end of every step.
     fn tick(&mut self, _world: &State) -> Result<(), String> {
         Ok(())
     }
 }
 
-/// All of them.
 pub struct Invariants {
     all: Vec<Box<dyn Invariant>>,
     /// The longest `detect` that the cluster has had.
@@ -73,7 +63,7 @@ pub struct Invariants {
 }
 
 impl Invariants {
-    /// All of them, for a cluster of this configuration.
+    /// Creates all invariants for this configuration.
     #[must_use]
     pub fn new(config: &ClusterConfig) -> Self {
         let timing = &config.settings.timing;
@@ -95,10 +85,7 @@ impl Invariants {
         Self { all, detect: timing.detect }
     }
 
-    /// Shows all of them something that happened.
-    ///
-    /// # Errors
-    /// The first that is broken.
+    /// Checks an event against all invariants; returns the first violation.
     pub fn look(&mut self, fact: &Fact, world: &State) -> Result<(), Violation> {
         if let What::Applied(state) = &fact.what
             && let Some(timing) = state.timing().filter(|timing| timing.detect > self.detect)
@@ -117,10 +104,7 @@ impl Invariants {
         Ok(())
     }
 
-    /// Lets all of them look at the end of a step.
-    ///
-    /// # Errors
-    /// The first that is broken.
+    /// Checks all invariants at the end of a step; returns the first violation.
     pub fn tick(&mut self, world: &State) -> Result<(), Violation> {
         for invariant in &mut self.all {
             invariant.tick(world).map_err(|what| Violation {

@@ -1,5 +1,5 @@
-//! Who holds a lease obeys: it has applied what all others have had applied for two leases, and its group
-//! actors move. Source: R8: a half-hung node must not keep its lease.
+//! A half-hung node must not keep its lease (R8): a lease holder has applied every entry that all others
+//! applied two leases ago, and its group actors respond.
 
 use std::collections::VecDeque;
 
@@ -11,22 +11,21 @@ use crate::{
     world::State,
 };
 
-/// See the module.
 pub struct Obeys {
-    /// A server a lease behind is not renewed, and the last renewal ends a lease later; by slow clocks.
+    /// A server that lags by one lease is not renewed, and its last renewal expires one lease later, by the
+    /// slowest clock.
     grace: u64,
     /// What each machine's node has applied, and since when.
     applied: Vec<VecDeque<(u64, u64)>>,
 }
 
 impl Obeys {
-    /// With the times of this cluster.
     pub fn new(timing: &Timing) -> Self {
         let span = timing.lease * 25 / 10 + timing.beat * 4;
         Self { grace: u64::try_from(span.as_nanos()).unwrap_or(u64::MAX), applied: Vec::new() }
     }
 
-    /// What a machine's node had applied that long ago; none when no node was up.
+    /// What a machine's node had applied one grace period ago; `None` if no node was running.
     fn old(&self, at: usize, now: u64) -> Option<u64> {
         let before = now.checked_sub(self.grace)?;
         self.applied[at].iter().take_while(|(since, _)| *since <= before).last().map(|(_, index)| *index)
@@ -79,12 +78,12 @@ impl Invariant for Obeys {
                     "{name} holds a lease, and its group actors have not moved for {millis} ms"
                 ));
             }
-            // Another node of it may just have begun, in the lease of the one before.
+            // A new node may just have started there, under its predecessor's lease.
             let Some((_, mine)) = self.applied[at].back() else { continue };
             if !machine.moves() || machine.frozen.is_some() || machine.lease().is_none() {
                 continue;
             }
-            // Whoever grants is among the others.
+            // The grantor is among the others.
             let others = (0..world.machines.len()).filter(|other| *other != at);
             let all: Option<Vec<u64>> = others.map(|other| self.old(other, world.now)).collect();
             if let Some(floor) = all.and_then(|all| all.into_iter().min())

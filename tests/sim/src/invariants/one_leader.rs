@@ -1,5 +1,5 @@
-//! One server decides in a term, and terms of those who decide only grow. Source: R3, R11, R23: a
-//! vote that was forgotten elects two.
+//! Each term has at most one acting leader, and leaders' terms only grow. Rules R3, R11, R23: a forgotten
+//! vote would elect two.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,6 @@ use crate::{
     world::State,
 };
 
-/// See the module.
 #[derive(Default)]
 pub struct OneLeader {
     terms: BTreeMap<u64, usize>,

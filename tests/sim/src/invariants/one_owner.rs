@@ -1,6 +1,6 @@
-//! A resource runs on one machine at a time. Source: R13 and the honest promise R36: a machine that
-//! was frozen from outside and has thawed may go on for the rest of its lease and the guard's
-//! budget, and no longer. A resource that cannot be stopped is the other exception, where no watchdog is armed (R42).
+//! A resource runs on one machine at a time (R13), with two exceptions. A machine that was paused and resumed
+//! may continue for the rest of its lease plus the guard budget (R36). A resource that cannot be stopped may
+//! continue if no watchdog is armed (R42).
 
 use std::collections::BTreeMap;
 
@@ -13,18 +13,16 @@ use crate::{
     world::{STEP, State},
 };
 
-/// See the module.
 pub struct OneOwner {
-    /// How long a thawed machine may still go on, by the slowest clock.
+    /// How long a thawed machine may continue, by the slowest clock.
     grace: u64,
-    /// The same where its clock stood still too, which ends the lease at once (R38).
+    /// The same if its clock stopped too, which ends the lease at once (R38).
     jump: u64,
-    /// Where everything runs.
+    /// The machines on which each resource runs.
     runs: BTreeMap<Which, Vec<usize>>,
 }
 
 impl OneOwner {
-    /// With the times of this cluster.
     pub fn new(timing: &Timing) -> Self {
         let nanos = |span: std::time::Duration| {
             u64::try_from((span * 108 / 100).as_nanos()).unwrap_or(u64::MAX) + 5 * STEP
@@ -33,7 +31,7 @@ impl OneOwner {
         Self { grace, jump, runs: BTreeMap::new() }
     }
 
-    /// It does not move, or has begun to so lately that it may not know better.
+    /// Whether the machine is frozen, or was thawed within the grace period.
     fn excused(&self, world: &State, at: usize) -> bool {
         let machine = &world.machines[at];
         let grace = |how| if how == Freeze::Clock { self.jump } else { self.grace };
@@ -69,7 +67,7 @@ impl Invariant for OneOwner {
 
     fn tick(&mut self, world: &State) -> Result<(), String> {
         for (which, places) in self.runs.iter().filter(|(_, places)| places.len() > 1) {
-            // All but one must have an excuse: they did not move when the other began.
+            // All but one must be excused, because they were frozen when the other started.
             let bold: Vec<usize> = places
                 .iter()
                 .copied()

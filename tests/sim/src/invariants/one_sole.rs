@@ -1,12 +1,11 @@
-//! The tie-break record goes its way: numbers never fall, and whoever may go on alone is followed by
-//! another only through a pair or a majority. Source: R14, R15.
+//! The tie-break record changes only in legal steps: its number never decreases, and one sole owner follows
+//! another only by way of a pair or a majority. Rules R14, R15.
 
 use tasuki_core::membership::tie_break::Mode;
 
 use super::Invariant;
 use crate::{fact::Fact, world::State};
 
-/// See the module.
 #[derive(Default)]
 pub struct OneSole {
     seen: usize,

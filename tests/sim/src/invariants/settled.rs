@@ -1,5 +1,5 @@
-//! After the faults end, everything that can run runs within a bound. Source: the design's aim, and
-//! the measure that keeps the other invariants from being met by doing nothing.
+//! Liveness: after the faults end, everything that can run does so within a bound. Without this, a cluster
+//! that did nothing would satisfy all other invariants.
 
 use super::Invariant;
 use crate::{
@@ -7,7 +7,6 @@ use crate::{
     world::State,
 };
 
-/// See the module.
 pub struct Settled;
 
 impl Invariant for Settled {

@@ -1,4 +1,4 @@
-//! Nothing panics: "nothing from network, disk or operator is unwrapped". Source: the architecture.
+//! No task panics, whatever arrives from the network, the disk or an operator.
 
 use super::Invariant;
 use crate::{
@@ -6,7 +6,6 @@ use crate::{
     world::State,
 };
 
-/// See the module.
 pub struct Sound;
 
 impl Invariant for Sound {

@@ -1,5 +1,5 @@
-//! No stop without a reason: what a node has stopped, the registry wanted stopped, or it had failed.
-//! Source: the design's "an unneeded stop is a bug", R12.
+//! A node stops a resource only if the registry asked for it or the resource failed. An unneeded stop is a
+//! bug. Rule R12.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -11,10 +11,9 @@ use crate::{
     world::State,
 };
 
-/// See the module.
 #[derive(Default)]
 pub struct StopReason {
-    /// What each machine's node has shown last.
+    /// The last registry that each machine's node has applied.
     shown: BTreeMap<usize, Arc<Registry>>,
 }
 

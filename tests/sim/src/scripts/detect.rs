@@ -1,5 +1,5 @@
-//! An operator changes `detect` during faults. A server that is cut off keeps acting by the times that it had, and
-//! every leader must wait for those, whatever the settings are by then (R9).
+//! An operator changes `detect` during faults. An isolated server keeps its old timing, so every leader must
+//! wait according to that, whatever the current settings are (R9).
 
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ const ALL: [u64; 5] = [500, USUAL, 2_000, 4_000, LONG];
 /// Adds seconds to a takeover at a short `detect`, and little at the long one.
 pub const WATCHDOG: Duration = Duration::from_secs(5);
 
-/// The times for a `detect` in milliseconds; a zero `watchdog` is none.
+/// The timing for a `detect` in milliseconds; a zero `watchdog` means none.
 pub fn timing(detect: u64, watchdog: Duration) -> Timing {
     with_watchdog(&Timing::from_detect(Duration::from_millis(detect)), watchdog)
 }
@@ -43,8 +43,8 @@ fn push(driver: &mut Driver, avoided: usize, detect: u64) {
     members::decide(driver, avoided, Command::SetConfig { config });
 }
 
-/// Pushes up to `most` values in a row, and then perhaps restarts the nodes of the other servers, which forget the
-/// earlier settings with that.
+/// Pushes up to `most` values in a row, then sometimes restarts the other servers' nodes, which makes them
+/// forget the earlier settings.
 fn push_several(driver: &mut Driver, dice: &mut Dice, avoided: usize, values: &[u64], most: u64) {
     let mut after = 0;
     for _ in 0..dice.between(most.div_ceil(2), most) {
@@ -63,7 +63,7 @@ fn push_several(driver: &mut Driver, dice: &mut Dice, avoided: usize, values: &[
     }
 }
 
-/// A server that runs a group and holds a lease, in a cluster that is whole. Mostly it is not the leader.
+/// A server of a healthy cluster that runs a group and holds a lease; usually not the leader.
 fn victim(driver: &mut Driver, dice: &mut Dice) -> Option<usize> {
     let leads = leader(driver).filter(|_| is_whole(driver))?;
     let runs = !driver.world.state().machines[leads].running.is_empty();

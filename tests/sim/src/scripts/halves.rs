@@ -1,4 +1,4 @@
-//! One half of a server hangs, while the other goes on (R8).
+//! Partial hangs: one part of a server hangs while the rest keeps working (R8).
 
 use super::{
     super::{
@@ -9,7 +9,7 @@ use super::{
     leader, mend, other, set,
 };
 
-/// R8: one disk hangs, and everything else of that machine goes on.
+/// R8: a machine's disk hangs.
 pub fn behind(driver: &mut Driver, dice: &mut Dice) -> u64 {
     let Some(leads) = leader(driver) else { return 200 };
     let at = other(driver, dice, leads);
@@ -20,7 +20,7 @@ pub fn behind(driver: &mut Driver, dice: &mut Dice) -> u64 {
     millis + sync + dice.between(0, 1000)
 }
 
-/// R8: what runs the groups answers no more, and everything else of that node goes on.
+/// R8: a node's group actors hang.
 pub fn hangs(driver: &mut Driver, dice: &mut Dice) -> u64 {
     let at = machine(driver, dice);
     say(driver, &format!("the group actors of {} hang", name(driver, at)));
@@ -28,15 +28,14 @@ pub fn hangs(driver: &mut Driver, dice: &mut Dice) -> u64 {
     dice.between(3500, 6000)
 }
 
-/// R8: one server is sent only what is short, as over a path whose largest packet is smaller than its ends
-/// believe: it hears every beat, and no entry of the log.
+/// R8: an MTU black hole. One server receives every heartbeat but no log entry.
 pub fn black_hole(driver: &mut Driver, dice: &mut Dice) -> u64 {
     let Some(leads) = leader(driver) else { return 200 };
     let at = other(driver, dice, leads);
     let millis = dice.between(2500, 7000);
     say(driver, &format!("only what is short reaches {}, for {millis} ms", name(driver, at)));
     let ways: Vec<_> = (0..driver.hosts.len()).filter(|from| *from != at).map(|from| (from, at)).collect();
-    // Its numbers have a few digits more by now; an entry is longer.
+    // The heartbeat's numbers have grown by a few digits; an entry is still larger.
     let short = driver.world.state().network.beat + 40;
     set(driver, &ways, |quality| quality.most = short);
     driver.later(millis, move |driver| mend(driver, &ways));

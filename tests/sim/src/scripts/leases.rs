@@ -1,5 +1,5 @@
-//! The lease and the time that others wait for it: rounds that nobody answers (R1, R11), clocks that run
-//! apart (R9), and one that stood still (R38). Each script makes the moment, instead of waiting for it.
+//! Leases and the takeover wait: unanswered rounds (R1, R11), clock drift (R9) and a stopped clock (R38).
+//! Each script creates the critical moment instead of waiting for it.
 
 use std::time::Duration;
 
@@ -16,11 +16,10 @@ use super::{
     alone, leader, leased, mend, other, set, when,
 };
 
-/// How far a clock that Linux slews may be off, in millionths: one twelfth, rounded down.
+/// The maximum drift of a clock that Linux slews, in ppm: one twelfth, rounded down.
 const SLEWED: i64 = 83_000;
 
-/// Where something runs, on another server than the one that leads. Where there is none, an operator moves
-/// a group there first.
+/// A follower that runs a group. If there is none, an operator first moves a group to one.
 pub(super) fn owner(driver: &mut Driver, dice: &mut Dice, leads: usize) -> Option<usize> {
     let owners: Vec<usize> = {
         let state = driver.world.state();
@@ -37,7 +36,7 @@ pub(super) fn owner(driver: &mut Driver, dice: &mut Dice, leads: usize) -> Optio
     owner
 }
 
-/// A server was renewed, and of its lease no more than this is gone.
+/// Whether at most `gone` of the server's lease has elapsed.
 fn just_renewed(driver: &Driver, at: usize, gone: Duration) -> bool {
     let fresh = driver.config.settings.timing.lease - gone;
     let state = driver.world.state();
@@ -51,10 +50,9 @@ fn set_rates(driver: &Driver, rate: impl Fn(usize) -> i64) {
     }
 }
 
-/// R9: an owner's clock is as slow as a clock may be, those of all others as fast, what runs there needs
-/// the whole budget to be stopped, and it is cut off right after it was renewed from a round that was as
-/// young: what the leader counts and what the holder does began at the same moment. Whoever takes over then
-/// has nothing to wait with but the budget and the margin.
+/// R9, the worst case: the owner's clock is as slow as allowed and all others as fast, its resources need the
+/// whole guard budget, and it is cut off right after a renewal from a fresh round, so that leader and holder
+/// count from the same moment. Only the budget and the clock margin then protect the takeover.
 pub fn drift(driver: &mut Driver, dice: &mut Dice) -> u64 {
     let Some(leads) = leader(driver) else { return 200 };
     let Some(at) = owner(driver, dice, leads) else { return 600 };
@@ -84,13 +82,13 @@ pub fn drift(driver: &mut Driver, dice: &mut Dice) -> u64 {
     end + dice.between(1500, 2500)
 }
 
-/// R38: an owner's processes and its clock stand still, as under a pause of a virtual machine, from right
-/// after a renewal until its groups run elsewhere; and it goes on where no word reaches it.
+/// R38: an owner's processes and clock stop, as in a paused virtual machine, from just after a renewal until
+/// its groups run elsewhere. It then resumes in isolation.
 pub fn jump(driver: &mut Driver, dice: &mut Dice) -> u64 {
     let Some(leads) = leader(driver) else { return 200 };
     let Some(at) = owner(driver, dice, leads) else { return 600 };
     let (still, deaf) = (dice.between(1800, 3000), dice.between(600, 1200));
-    // A round may be two beats old when it renews, and the answer is on its way for a while.
+    // A round may be two heartbeat intervals old at renewal, and the reply takes time to arrive.
     let gone = driver.config.settings.timing.beat * 3;
     when(
         driver,
@@ -107,15 +105,15 @@ pub fn jump(driver: &mut Driver, dice: &mut Dice) -> u64 {
     1000 + still + deaf + dice.between(1500, 2500)
 }
 
-/// Nothing is in a server's log that it has not applied: its grants count at once (R4).
+/// Whether a server has applied its whole log, so that its grants count at once (R4).
 fn has_applied_all(driver: &Driver, at: usize) -> bool {
     let status = driver.node(at).map(|node| node.status().raft);
     status.is_some_and(|raft| raft.applied == raft.last_log)
 }
 
-/// R1, R11: datagrams pass and no call does, as where something between forgets connections: whoever leads
-/// is heard, and answered by nobody. It has nothing to commit, and nobody asks it anything, so that no
-/// other rule ends what it grants itself.
+/// R1, R11: datagrams pass but calls do not, as when a firewall loses its connection state, so the leader is
+/// heard but gets no replies. It has nothing to commit and no requests, so no other rule ends the leases that
+/// it grants itself.
 pub fn unanswered(driver: &mut Driver, dice: &mut Dice) -> u64 {
     let Some(leads) = leader(driver).filter(|at| leased(driver, *at)) else { return 200 };
     let millis = dice.between(2500, 4500);

@@ -30,7 +30,7 @@ pub fn add_agents(config: &mut ClusterConfig) {
     }
 }
 
-/// A running resource, chosen by the dice, cannot be stopped for so many milliseconds.
+/// Makes a random running resource unstoppable for `lasts` milliseconds.
 pub fn obstruct(driver: &mut Driver, dice: &mut Dice, at: usize, lasts: u64) -> Option<Which> {
     let running: Vec<Which> = driver.world.state().machines[at].running.keys().cloned().collect();
     let which = dice.pick(&running)?.clone();

@@ -1,6 +1,6 @@
-//! One direction of one protocol does not get through at a server, on one network or on all, as with a
-//! firewall's rule or a half-broken card; everything else does. Whatever it is, every group that is wanted
-//! runs again within the usual time, and the server takes part again by itself.
+//! One direction of one protocol is blocked at a server, on one network or all, as by a firewall rule or a
+//! faulty NIC. Every group that should run must do so again within the usual time, and the server must rejoin
+//! by itself.
 
 use std::collections::BTreeSet;
 
@@ -20,13 +20,12 @@ use super::{
     stores::is_whole,
 };
 
-/// For so many milliseconds a wanted group may run nowhere, with `detect` of a second: about what a lost
-/// leader costs whose groups go elsewhere, and that again for a second election.
+/// The longest permitted outage in milliseconds, with a `detect` of one second: about the failover time after
+/// losing the leader, doubled to allow for a second election.
 const USUAL: u64 = 5_000;
-/// Between two looks.
+/// The polling interval.
 const LOOK: u64 = 20;
 
-/// What does not get through.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Blocked {
     Datagrams,
@@ -34,7 +33,7 @@ enum Blocked {
     Everything,
 }
 
-/// See the module.
+/// Blocks one direction of one protocol, and checks the outage.
 pub fn cut(driver: &mut Driver, dice: &mut Dice) -> u64 {
     if !is_whole(driver) || !unserved(driver).is_empty() {
         return 200;
@@ -73,7 +72,7 @@ fn set(
     }
 }
 
-/// Wanted, and running nowhere.
+/// The groups that should run and do not.
 pub fn unserved(driver: &Driver) -> BTreeSet<GroupName> {
     let state = driver.world.state();
     let runs = |group: &GroupName| {
@@ -83,7 +82,7 @@ pub fn unserved(driver: &Driver) -> BTreeSet<GroupName> {
     wanted.map(|(group, _)| group).filter(|group| !runs(group)).cloned().collect()
 }
 
-/// `down`: since `looks` looks, without a break.
+/// The groups in `down` have been down for `looks` consecutive polls.
 fn watch(driver: &mut Driver, end: u64, down: BTreeSet<GroupName>, looks: u64) {
     let now = unserved(driver);
     let still: BTreeSet<GroupName> = down.intersection(&now).cloned().collect();

@@ -13,7 +13,7 @@ use super::{
     alone, leader,
 };
 
-/// Milliseconds of so many hundredths of the present `detect`.
+/// `share` percent of the current `detect`, in milliseconds.
 fn percent(driver: &Driver, share: u64) -> u64 {
     let detect = driver.newest.timing().map_or(Duration::from_secs(1), |timing| timing.detect);
     u64::try_from(detect.as_millis()).unwrap_or(1000) * share / 100

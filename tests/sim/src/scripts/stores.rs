@@ -1,4 +1,4 @@
-//! Stores that are lost, forget what they acknowledged, or go back (R17, R23).
+//! Stores that are lost, forget acknowledged writes, or are rolled back (R17, R23).
 
 use std::collections::BTreeSet;
 
@@ -21,7 +21,7 @@ use super::{
     alone, leader, mend, other, power_cycle, set, when,
 };
 
-/// Every store has a vote: what one of them loses the others have.
+/// Whether every store is a voter, so that the others have whatever one loses.
 pub fn is_whole(driver: &Driver) -> bool {
     let Some(node) = leader(driver).and_then(|at| driver.node(at)) else { return false };
     let raft = node.context().raft.borrow().clone();
@@ -35,7 +35,7 @@ pub fn is_whole(driver: &Driver) -> bool {
     all && runs && !sole && own.configs == [ids]
 }
 
-/// R23: a server loses its store with its power, and joins anew as another store.
+/// R23: a server loses power and its store, and rejoins with a new one.
 pub fn store_lost(driver: &mut Driver, dice: &mut Dice) -> u64 {
     let at = machine(driver, dice);
     if !is_whole(driver) {
@@ -48,11 +48,11 @@ pub fn store_lost(driver: &mut Driver, dice: &mut Dice) -> u64 {
     9000
 }
 
-/// An operator waits so long for what came of a joining: two proposals, each with its own patience.
+/// How long an operator waits for a join: two proposals, each with its own timeout.
 const JOINING: u64 = 11_000_000_000;
 
-/// An operator lets a server join again whose store was lost, until it has. One joining at a time: a
-/// second one would make the first one's store a stranger.
+/// Retries the join of a server that lost its store until it succeeds. One join at a time: a second would
+/// invalidate the first one's store.
 pub fn join_anew(driver: &mut Driver, at: usize) {
     let (joined, server, now) = {
         let state = driver.world.state();
@@ -60,7 +60,7 @@ pub fn join_anew(driver: &mut Driver, at: usize) {
     };
     if joined {
         if driver.hosts[at].is_none() {
-            // It may have been switched on meanwhile, and its guard have found nothing to start.
+            // It may have been powered on meanwhile, with nothing for its guard to start.
             driver.power_off(at, usize::MAX, None);
         }
         driver.boot(at);
@@ -112,9 +112,9 @@ pub fn join_anew(driver: &mut Driver, at: usize) {
     });
 }
 
-/// R23: what a follower has acknowledged is on its disk. The third server is cut off; then the follower
-/// loses its power while its disk is slow, the leader is cut off, and the third comes back: together they
-/// have to have all that was committed.
+/// R23: entries that a follower acknowledged are durable. The third server is cut off. Then the follower
+/// loses power while its disk is slow, the leader is cut off, and the third returns. Those two must still
+/// have every committed entry.
 pub fn forgets(driver: &mut Driver, dice: &mut Dice) -> u64 {
     let Some(leads) = leader(driver).filter(|_| is_whole(driver)) else { return 300 };
     let follows = other(driver, dice, leads);
@@ -142,8 +142,8 @@ pub fn forgets(driver: &mut Driver, dice: &mut Dice) -> u64 {
     behind + soon + 5000 + dice.between(0, 1000)
 }
 
-/// R17, R23: a whole machine is put back to a copy that is older than the last change of the record, and
-/// starts alone; the other one does not reach the record. An operator sees it, and lets it join anew.
+/// R17, R23: a machine is restored from a backup older than the record's last change and starts alone, while
+/// the other cannot reach the record. An operator notices and joins it again.
 pub fn restored(driver: &mut Driver, dice: &mut Dice) -> u64 {
     let Some(before) = pair_number(driver).filter(|_| is_whole(driver)) else { return 300 };
     let (at, by) = pair(driver, dice);
@@ -187,7 +187,7 @@ pub fn restored(driver: &mut Driver, dice: &mut Dice) -> u64 {
     cut + 8000 + alone + 6000 + dice.between(0, 1000)
 }
 
-/// A machine that was put back joins anew, with an empty store.
+/// Joins a restored machine again, with an empty store.
 pub fn give_up_copy(driver: &mut Driver, at: usize) {
     driver.power_off(at, 0, None);
     driver.lose_store(at);
@@ -195,7 +195,7 @@ pub fn give_up_copy(driver: &mut Driver, at: usize) {
     driver.later(700, move |driver| join_anew(driver, at));
 }
 
-/// The number of the record, while both may claim by it.
+/// The record's number, while it allows both servers to claim.
 fn pair_number(driver: &Driver) -> Option<u64> {
     let state = driver.world.state();
     let record = state.votes.record.as_ref().filter(|record| matches!(record.mode, Mode::Pair(..)));

@@ -1,4 +1,4 @@
-//! An operator changes `detect` while everything runs: nothing is stopped, and no node ends.
+//! An operator changes `detect` in a running cluster. No resource may stop and no node may exit.
 
 use std::time::Duration;
 
@@ -10,13 +10,13 @@ use super::{
     stores::is_whole,
 };
 
-/// What it is changed between, in milliseconds. The cluster is founded with the longest: the invariants
-/// allow what that one does.
+/// The values, in milliseconds. The cluster starts with the longest, from which the invariants take their
+/// bounds.
 pub const DETECTS: [u64; 4] = [10_000, 3_000, 1_000, 300];
-/// Between two looks.
+/// The polling interval.
 const LOOK: u64 = 20;
 
-/// See the module.
+/// Changes `detect` once, and checks that nothing stops.
 pub fn change(driver: &mut Driver, dice: &mut Dice) -> u64 {
     let Some(mut config) = driver.newest.config().filter(|_| is_whole(driver)) else { return 300 };
     if !unserved(driver).is_empty() {
@@ -29,7 +29,7 @@ pub fn change(driver: &mut Driver, dice: &mut Dice) -> u64 {
     say(driver, &format!("`detect` is {detect:?} from now on, and was {present:?}"));
     config.settings.timing = Timing::from_detect(detect);
     members::decide(driver, driver.hosts.len(), Command::SetConfig { config });
-    // Sometimes the next change comes before this one is over.
+    // Sometimes the next change begins before this one is complete.
     let lasts = if dice.permille(300) { dice.between(500, 8_000) } else { dice.between(40_000, 60_000) };
     watch(driver, incarnations(driver), lasts / LOOK);
     lasts

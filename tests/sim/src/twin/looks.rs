@@ -1,4 +1,4 @@
-//! What monitors and checks see on a machine in memory: as tests set it.
+//! Probe results for monitors and health checks on a fake machine, set by tests.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,7 +12,6 @@ use tasuki_core::monitor::{LookAnswer, LookError, LookOrder};
 
 use super::Machine;
 
-/// See the module.
 #[derive(Default)]
 pub(super) struct Looks {
     inner: Mutex<Inner>,
@@ -32,7 +31,7 @@ impl Looks {
 }
 
 impl Machine {
-    /// Seen from here, an address answers echoes or does not; all do at first.
+    /// Sets whether an address answers this machine's pings. All do by default.
     pub fn answers(&self, address: IpAddr, answers: bool) {
         let mut looks = self.looks.inner();
         if answers {
@@ -42,21 +41,21 @@ impl Machine {
         }
     }
 
-    /// What a program says here from now on; exit code 0 and no text at first.
+    /// Sets a program's result on this machine. The default is exit code 0 and no output.
     pub fn program(&self, name: &str, code: i32, first_line: &str) {
         let answer = LookAnswer { code, first_line: first_line.to_owned() };
         self.looks.inner().programs.insert(name.to_owned(), answer);
     }
 
-    /// How often a program was run, or an address asked, here.
+    /// How often this machine ran a program or pinged an address.
     #[must_use]
     pub fn looked(&self, what: &str) -> usize {
         self.looks.inner().looked.get(what).copied().unwrap_or(0)
     }
 }
 
-/// A look is well unless a test says otherwise: of addresses by their own names, of anything else by its
-/// first word, which is the program of an `exec` look and the kind of any other.
+/// A probe succeeds unless a test says otherwise. Pings are keyed by address, `exec` probes by program, and
+/// all others by kind.
 #[async_trait]
 impl Prober for Machine {
     async fn look(&self, order: &LookOrder) -> Result<LookAnswer, LookError> {

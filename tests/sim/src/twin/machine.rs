@@ -1,4 +1,4 @@
-//! A machine in memory: its clock, its guard and what runs on it. It outlives its node.
+//! A fake machine: its clock, guard and resources. It outlives its node.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -28,22 +28,19 @@ use super::{looks::Looks, volumes::Disks};
 /// A resource on a machine.
 type Which = (GroupName, ResourceName);
 
-/// What happened on a machine, with the time since the cluster was made.
+/// An event on a machine. The log pairs it with the time since the cluster was created.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Happening {
-    /// A resource runs from here on.
     Started(Which),
-    /// It runs no more.
     Stopped(Which),
     /// The guard has stopped everything.
     StoodDown(String),
-    /// The machine was reset, and everything on it with it.
+    /// The machine was reset, which ended all its resources.
     Reset(String),
     /// The node has left.
     Left,
 }
 
-/// One machine.
 pub struct Machine {
     name: ServerName,
     inner: Arc<Mutex<Inner>>,
@@ -53,11 +50,10 @@ pub struct Machine {
 }
 
 struct Inner {
-    /// The same for all machines, so that their logs can be compared.
+    /// Shared by all machines, so that their logs are comparable.
     zero: Instant,
     boots: u64,
-    /// From the loss of power until the next boot nothing happens here, whatever a node whose tasks
-    /// are not all gone yet still asks for.
+    /// Set from a power loss until the next boot. Requests from the old node's remaining tasks are ignored.
     off: bool,
     lease: Option<Timestamp>,
     running: BTreeMap<Which, Vec<oneshot::Sender<String>>>,
@@ -69,10 +65,10 @@ struct Inner {
     watchdog: Option<Duration>,
 }
 
-/// What the wall clocks show at first, in milliseconds.
+/// The initial wall-clock time, in milliseconds.
 const WALL: u64 = 1_700_000_000_000;
 
-/// The guard: beside the node, as the real one is a process of its own.
+/// The guard. It runs outside the node, as the real one is a separate process.
 async fn guard(watched: Weak<Mutex<Inner>>, renewed: Arc<Notify>) {
     while let Some(inner) = watched.upgrade() {
         let ends = {
@@ -91,7 +87,7 @@ async fn guard(watched: Weak<Mutex<Inner>>, renewed: Arc<Notify>) {
 }
 
 impl Machine {
-    /// A machine that has just booted, and its guard, which runs in the runtime that this is called in.
+    /// A freshly booted machine. Its guard runs on the caller's runtime.
     #[must_use]
     pub fn new(name: ServerName, zero: Instant) -> Self {
         let inner = Inner {
@@ -112,22 +108,22 @@ impl Machine {
         Self { name, inner, renewed, looks: Looks::default(), mirrors: Mutex::default() }
     }
 
-    /// These are its disks.
+    /// Attaches the machine's disks.
     pub(super) fn has_disks(&self, server: &ServerName, disks: &Arc<Disks>) {
         self.inner().disks = Some((server.clone(), disks.clone()));
     }
 
-    /// There is power, and a node is about to run.
+    /// Powers the machine on, before a node starts.
     pub(super) fn switch_on(&self) {
         self.inner().off = false;
     }
 
-    /// A node runs here from now on.
+    /// Attaches a running node.
     pub(super) fn runs(&self, node: &NodeHandle) {
         *self.mirrors.lock().unwrap_or_else(PoisonError::into_inner) = Some(node.mirrors());
     }
 
-    /// The node's process is gone, and with it the volumes that it had open.
+    /// The node process has died, which closes its volumes.
     pub(super) fn node_dies(&self) {
         *self.mirrors.lock().unwrap_or_else(PoisonError::into_inner) = None;
         let mut inner = self.inner();
@@ -141,7 +137,7 @@ impl Machine {
         }
     }
 
-    /// The volumes of the node, as soon as it has started.
+    /// Waits for the node to start, and returns its volumes.
     async fn mirrors(&self) -> MirrorsHandle {
         loop {
             let mirrors = self.mirrors.lock().unwrap_or_else(PoisonError::into_inner).clone();
@@ -156,7 +152,7 @@ impl Machine {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What happened here.
+    /// The machine's events.
     #[must_use]
     pub fn log(&self) -> Vec<(Duration, Happening)> {
         self.inner().log.clone()
@@ -168,12 +164,12 @@ impl Machine {
         self.inner().log.iter().filter(|(_, what)| matches!(what, Happening::Started(_))).count()
     }
 
-    /// The guard arms a watchdog, and has the node tell of it.
+    /// Arms the guard's watchdog and has the node report it.
     pub fn arm_watchdog(&self, timeout: Duration) {
         self.inner().watchdog = Some(timeout);
     }
 
-    /// Everything here ends at once, until the machine boots anew.
+    /// Ends everything at once, until the next boot.
     pub fn lose_power(&self) {
         let mut inner = self.inner();
         inner.boots += 1;
@@ -182,7 +178,7 @@ impl Machine {
         inner.stop_all();
     }
 
-    /// A service dies by itself.
+    /// Crashes a service.
     pub fn kill_service(&self, group: &str, resource: &str) {
         let which = (group.into(), resource.into());
         let mut inner = self.inner();
@@ -194,7 +190,6 @@ impl Machine {
         }
     }
 
-    /// The next starts fail.
     pub fn fail_starts(&self, count: u32) {
         self.inner().fail_starts = count;
     }
@@ -217,7 +212,7 @@ impl Inner {
 
     fn stand_down(&mut self, why: &str) {
         self.lease = None;
-        // First of all nothing is written any more (R10, R34).
+        // Stop all writes first (R10, R34).
         if let Some((server, disks)) = &self.disks {
             disks.stands_down(server);
         }
@@ -357,10 +352,7 @@ impl ResourceAgent for Machine {
     }
 }
 
-/// No resource ever ran on two machines at once.
-///
-/// # Panics
-/// When one did.
+/// Asserts that no resource ever ran on two machines at once.
 pub fn assert_never_two<'a>(machines: impl Iterator<Item = &'a Arc<Machine>>) {
     let mut moments: Vec<(Duration, ServerName, Happening)> = Vec::new();
     for machine in machines {

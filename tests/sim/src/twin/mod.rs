@@ -1,6 +1,6 @@
-//! A cluster in one process: the real actors, core and Raft over a network, disks, guards and resources in
-//! memory. In tokio's paused time waiting costs nothing, and nothing is ever late: a test has
-//! `#[tokio::test(start_paused = true)]`. In real time it works as well.
+//! An in-process test cluster: the real actors, core and Raft over a fake network, disks, guards and
+//! resources. With `#[tokio::test(start_paused = true)]`, waits cost nothing and nothing is ever late. It
+//! also works in real time.
 
 mod looks;
 mod machine;
@@ -49,7 +49,7 @@ pub const NAMES: [&str; 16] = [
     "wawa", "yaya", "zaza",
 ];
 
-/// The name of a server, counted from 0, of however many there are.
+/// The name of a server, counted from 0, in a cluster of any size.
 #[must_use]
 pub fn name(server: usize) -> ServerName {
     NAMES.get(server).map_or_else(|| ServerName::new(format!("s{server}")), |name| ServerName::from(*name))
@@ -66,7 +66,7 @@ pub struct Twin {
     register: Arc<register::Register>,
     disks: Arc<Disks>,
     incarnations: Mutex<BTreeMap<ServerName, u64>>,
-    /// The newest revision that was seen, and of which lineage.
+    /// The newest revision seen, with its cluster ID.
     seen: Mutex<(Option<Lineage>, Revision)>,
 }
 
@@ -129,7 +129,7 @@ pub fn config(servers: usize, detect: Duration) -> ClusterConfig {
     }
 }
 
-/// An asynchronous program, that is tried once more where it failed.
+/// An asynchronous program with one local retry.
 #[must_use]
 pub fn program() -> ResourceConfig {
     let exec = ExecConfig {
@@ -144,7 +144,7 @@ pub fn program() -> ResourceConfig {
     }
 }
 
-/// A program outside every group, with one instance, on these servers in this order.
+/// A standalone program with one instance, which prefers these servers in order.
 #[must_use]
 pub fn singleton(on: &[&str]) -> ResourceDefinition {
     ResourceDefinition {
@@ -165,8 +165,7 @@ pub fn singleton(on: &[&str]) -> ResourceDefinition {
     }
 }
 
-/// A monitor that looks often, on every server, whatever runs; its findings have no restart and one
-/// failover.
+/// A frequent monitor that always runs on every server. Its failures cause no restart and one failover.
 #[must_use]
 pub fn monitor(kind: MonitorKind, target: RecoveryTarget) -> MonitorConfig {
     MonitorConfig {
@@ -185,18 +184,12 @@ pub fn monitor(kind: MonitorKind, target: RecoveryTarget) -> MonitorConfig {
 }
 
 impl Twin {
-    /// Founds a cluster and lets all its servers join. Their registries are in memory.
-    ///
-    /// # Panics
-    /// When it does not form.
+    /// Bootstraps a cluster with in-memory registries and joins all its servers. Panics if it does not form.
     pub async fn form(config: ClusterConfig) -> Self {
         Self::formed(config, |_| StorePlace::Memory(MemoryDisk::default())).await
     }
 
-    /// The same with registries and journals in this folder, whose disk takes real time.
-    ///
-    /// # Panics
-    /// When it does not form.
+    /// Like `form`, with registries and journals in this directory. Disk I/O takes real time.
     pub async fn form_in(folder: &Path, config: ClusterConfig) -> Self {
         Self::formed(config, |server| folder.join(server.as_str()).into()).await
     }
@@ -244,10 +237,7 @@ impl Twin {
         twin
     }
 
-    /// Starts the node of a server (again).
-    ///
-    /// # Panics
-    /// When it does not start.
+    /// Starts or restarts a server's node. Panics if it does not start.
     pub async fn boot(&self, server: &ServerName) {
         let number = self.config.servers[server].number;
         let incarnation = {
@@ -301,7 +291,6 @@ impl Twin {
         self.nodes.lock().unwrap_or_else(PoisonError::into_inner).get(server).cloned()
     }
 
-    /// The machine of a server.
     #[must_use]
     pub fn machine(&self, server: &ServerName) -> Arc<Machine> {
         self.machines[server].clone()
@@ -313,7 +302,7 @@ impl Twin {
         &self.register
     }
 
-    /// What a server has sent so far.
+    /// A server's traffic counters.
     #[must_use]
     pub fn sent(&self, server: &ServerName) -> Sent {
         self.wire.sent(server)
@@ -325,13 +314,12 @@ impl Twin {
         &self.disks
     }
 
-    /// The fencing devices.
     #[must_use]
     pub fn power(&self) -> &power::Power {
         &self.shared.power
     }
 
-    /// The node process dies; its resources and its guard go on.
+    /// Kills the node process; its resources and guard keep running.
     pub async fn kill_node(&self, server: &ServerName) {
         let handle = self.nodes.lock().unwrap_or_else(PoisonError::into_inner).remove(server);
         self.wire.unplug(server);
@@ -341,42 +329,39 @@ impl Twin {
         }
     }
 
-    /// The machine dies with everything on it.
+    /// Kills the machine and everything on it.
     pub async fn kill_machine(&self, server: &ServerName) {
         self.machines[server].lose_power();
         self.kill_node(server).await;
     }
 
-    /// Cuts every cable of these servers to all others.
+    /// Partitions these servers from all others.
     pub fn isolate(&self, servers: &[ServerName]) {
         self.wire.isolate(servers);
     }
 
-    /// A voting file fails for everybody, or works again.
+    /// Breaks or repairs a voting file for all servers.
     pub fn break_file(&self, file: &str, broken: bool) {
         self.shared.break_file(std::path::Path::new(file), broken);
     }
 
-    /// Cuts one network between all.
+    /// Cuts one network between all servers.
     pub fn cut_network(&self, network: &str) {
         self.wire.cut_network(network);
     }
 
-    /// From now on a server is reached over this line only.
+    /// Routes all of a server's traffic over this line.
     pub fn lead_over(&self, server: &ServerName, line: Line) {
         self.wire.lead_over(server, line);
     }
 
-    /// Heals all cables.
+    /// Restores all links.
     pub fn heal(&self) {
         self.wire.heal();
     }
 
-    /// Waits until the registry, as some running node has applied it, is as asked. What is older than
-    /// what was seen before says nothing: it is from before what the test has just done.
-    ///
-    /// # Panics
-    /// When it is not so within half a minute.
+    /// Waits until the registry of some running node satisfies `holds`. Ignores states older than one already
+    /// seen, which predate the test's last action. Panics after 30 s.
     pub async fn until(&self, what: &str, holds: impl Fn(&State) -> bool) {
         let waited = tokio::time::timeout(Duration::from_secs(30), async {
             loop {
@@ -402,8 +387,8 @@ impl Twin {
         }
     }
 
-    /// Whether a state is not older than any that was seen here: when the node that was furthest is
-    /// killed, the others may not have applied yet what it had.
+    /// Whether a state is at least as new as any seen so far. After the most advanced node is killed, the
+    /// others may still lag behind it.
     fn goes_on(&self, state: &State) -> bool {
         let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
         let older = seen.0 == state.lineage && state.revision < seen.1;
@@ -421,18 +406,20 @@ impl Twin {
         .await;
     }
 
-    /// Waits until every configured server is up, votes as it should, and would be given a group: one whose
-    /// lease is not renewed yet is passed over, also where somebody names it.
+    /// Waits until every configured server is up, has its intended vote and is eligible for groups. Placement
+    /// skips a server whose lease has not been renewed yet, even if a command names it.
     pub async fn until_whole(&self) {
         self.until("all servers are up", |state| {
             let mut servers = state.servers.values().filter(|s| s.config.value.role.may_vote());
             servers.all(|s| s.presence.as_ref().is_some_and(|p| p.value.up))
         })
         .await;
-        // R20: one, two, or an odd number, five at most. Who is cut off or killed before all vote may be one too many.
+        // R20: one, two, or an odd number up to five. A failure before all of them vote could lose the
+        // quorum.
         let servers = self.machines.len().min(5);
         let votes = if servers > 2 && servers.is_multiple_of(2) { servers - 1 } else { servers };
-        // No change of them is under way any more, either: it would wait for who is killed now.
+        // No membership change may be in progress either: it would wait for a server that the test kills
+        // next.
         let settled = |node: &NodeHandle| {
             let voters = node.context().raft.borrow().as_ref().and_then(|raft| raft.voters());
             voters.is_some_and(|voters| {
@@ -461,12 +448,11 @@ impl Twin {
         }
     }
 
-    /// All nodes that run.
     fn nodes(&self) -> Vec<NodeHandle> {
         self.nodes.lock().unwrap_or_else(PoisonError::into_inner).values().cloned().collect()
     }
 
-    /// The registry as whoever is furthest has applied it.
+    /// The registry of the most advanced node.
     #[must_use]
     pub fn newest(&self) -> Arc<State> {
         let states = self.nodes().into_iter().map(|node| node.state());
@@ -479,20 +465,14 @@ impl Twin {
         online_on(&self.newest(), group)
     }
 
-    /// Moves a group, and waits until it is online there.
-    ///
-    /// # Panics
-    /// When it does not get there.
+    /// Moves a group and waits until it is online there. Panics on a timeout.
     pub async fn move_to(&self, group: &str, to: &ServerName) {
         let command = Command::MoveGroup { group: group.into(), to: Some(to.clone()), force: false };
         self.command(to, command).await;
         self.until_online(group, std::slice::from_ref(to)).await;
     }
 
-    /// Fails if two machines ever ran the same resource at the same time.
-    ///
-    /// # Panics
-    /// When two did.
+    /// Panics if two machines ever ran the same resource at once.
     pub fn assert_one_owner_at_a_time(&self) {
         machine::assert_never_two(self.machines.values());
     }
@@ -503,11 +483,11 @@ impl Twin {
         self.machines.keys().filter(|other| *other != server).cloned().collect()
     }
 
-    /// An operator's command by way of one server: once more where it certainly was not done, because the
-    /// leader has just changed.
+    /// Submits an operator's command through one server, and retries if a leader change certainly prevented
+    /// it.
     ///
     /// # Panics
-    /// When it is refused, when it is not known what became of it, or when nobody has led for half a minute.
+    /// If it is refused, its outcome is unknown, or there is no leader for 30 s.
     pub async fn command(&self, through: &ServerName, command: Command) {
         let node = self.node(through).expect("who is asked runs");
         let done = async {
@@ -522,10 +502,8 @@ impl Twin {
         in_time("somebody leads", done).await.expect("it is done");
     }
 
-    /// The registry as a quorum has it, asked through this server: waits for a quorum.
-    ///
-    /// # Panics
-    /// When there is none within half a minute, or the server does not run.
+    /// A quorum read through this server. Panics if there is no quorum within 30 s, or the server is not
+    /// running.
     pub async fn read(&self, through: &ServerName) -> Arc<State> {
         let node = self.node(through).expect("who is asked runs");
         let read = async {
@@ -539,7 +517,7 @@ impl Twin {
         in_time("a quorum answers", read).await.expect("it is read")
     }
 
-    /// Who leads, as most nodes see it.
+    /// The leader according to most nodes.
     #[must_use]
     pub fn leader(&self) -> Option<ServerName> {
         let nodes = self.nodes.lock().unwrap_or_else(PoisonError::into_inner);

@@ -1,4 +1,4 @@
-//! Fencing devices of a cluster in memory: they cut a machine's power, or fail, as tests say.
+//! Fake fencing devices, which cut a machine's power or fail as the test directs.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -11,13 +11,12 @@ use tasuki_core::ids::{FenceName, ServerName};
 
 use super::{Machine, wire::Wire};
 
-/// One try of one device: which, for whom, and whether it confirmed.
+/// One fencing attempt: the device, the target, and whether it was confirmed.
 pub type Try = (FenceName, ServerName, bool);
 
-/// What a device can cut off: the machines, and their cables.
+/// The network and machines that the devices act on.
 type Plugged = (Arc<Wire>, BTreeMap<ServerName, Arc<Machine>>);
 
-/// See the module.
 #[derive(Default)]
 pub struct Power {
     inner: Mutex<Inner>,
@@ -33,7 +32,7 @@ struct Inner {
     most: usize,
 }
 
-/// Counts a device as busy with its target, also when nobody waits for it any more.
+/// Counts a device as busy with its target, even if its caller has stopped waiting.
 struct Busy<'a>(&'a Power, ServerName);
 
 impl Drop for Busy<'_> {
@@ -49,7 +48,7 @@ impl Power {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// These machines hang on these devices from now on.
+    /// Connects these machines to the devices.
     pub(super) fn plug(&self, wire: Arc<Wire>, machines: BTreeMap<ServerName, Arc<Machine>>) {
         let _once = self.plugged.set((wire, machines));
     }
@@ -59,23 +58,23 @@ impl Power {
         self.inner().broken.insert(device.into());
     }
 
-    /// The device works again.
+    /// Repairs a broken device.
     pub fn mend_device(&self, device: &str) {
         self.inner().broken.remove(&device.into());
     }
 
-    /// Every device takes so long from now on.
+    /// Sets the latency of every device.
     pub fn takes(&self, time: Duration) {
         self.inner().takes = time;
     }
 
-    /// What was tried to switch off, in order.
+    /// All fencing attempts, in order.
     #[must_use]
     pub fn tries(&self) -> Vec<Try> {
         self.inner().tries.clone()
     }
 
-    /// How many devices at most were busy with one target at the same time.
+    /// The largest number of devices that acted on one target concurrently.
     #[must_use]
     pub fn most_at_once(&self) -> usize {
         self.inner().most
@@ -102,7 +101,7 @@ impl Power {
         if works { Ok(()) } else { Err(format!("{} does not answer", order.device)) }
     }
 
-    /// The machine dies with everything on it.
+    /// Kills the machine and everything on it.
     async fn cut(&self, target: &ServerName) {
         let Some((wire, machines)) = self.plugged.get() else { return };
         if let Some(machine) = machines.get(target) {

@@ -1,5 +1,4 @@
-//! The tie-break record of a cluster in memory, as each server reaches it: cut off, unclear, or
-//! lost, as tests say.
+//! A fake tie-break record. Tests can make it unreachable, lose its replies or erase it.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -11,7 +10,7 @@ use async_trait::async_trait;
 use tasuki_actors::ports::{RegisterError, RegisterPlace, Swap, TieBreakRegister};
 use tasuki_core::{ids::ServerName, membership::tie_break::Record};
 
-/// The places where there may be a record.
+/// The storage of tie-break records.
 #[derive(Default)]
 pub struct Register {
     inner: Mutex<Inner>,
@@ -38,44 +37,44 @@ impl Register {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The record, where there is only one.
+    /// The record, if there is only one.
     #[must_use]
     pub fn record(&self) -> Option<Record> {
         self.inner().records.values().next_back().cloned()
     }
 
-    /// Every swap that was done, and by whom.
+    /// Every successful swap, with its server.
     #[must_use]
     pub fn swaps(&self) -> Vec<(ServerName, Record)> {
         self.inner().swaps.clone()
     }
 
-    /// These servers reach it no more.
+    /// Makes the record unreachable for these servers.
     pub fn cut(&self, servers: &[ServerName]) {
         self.inner().cut.extend(servers.iter().cloned());
     }
 
-    /// All reach it again.
+    /// Makes it reachable for all.
     pub fn heal(&self) {
         self.inner().cut.clear();
     }
 
-    /// The next swaps are done, and their answers are lost.
+    /// The next `count` swaps succeed, but their replies are lost.
     pub fn lose_answers(&self, count: u32) {
         self.inner().unclear = count;
     }
 
-    /// Whoever swaps next reaches it no more from then on, and hears nothing of the swap.
+    /// The next server to swap gets no reply and loses access.
     pub fn cut_after_swap(&self) {
         self.inner().cut_after_swap = true;
     }
 
-    /// What keeps it has lost it.
+    /// Erases the record.
     pub fn wipe(&self) {
         self.inner().records.clear();
     }
 
-    /// The way of one server to it.
+    /// One server's connection to the record.
     #[must_use]
     pub fn reached_from(self: &Arc<Self>, server: &ServerName) -> Arc<dyn TieBreakRegister> {
         Arc::new(Way { register: self.clone(), from: server.clone() })

@@ -1,4 +1,4 @@
-//! What the servers of a cluster in memory share: voting files, and fencing devices.
+//! Fake devices that all servers share: voting files and fencing devices.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -11,10 +11,8 @@ use tasuki_actors::ports::{DiskBeat, FenceOrder, Fencer, VotingFileError, Voting
 
 use super::power::Power;
 
-/// See the module.
 #[derive(Default)]
 pub struct Shared {
-    /// The fencing devices.
     pub power: Power,
     inner: Mutex<Inner>,
 }
@@ -30,7 +28,7 @@ impl Shared {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A voting file fails for everybody, or works again.
+    /// Breaks or repairs a voting file for all servers.
     pub(super) fn break_file(&self, file: &Path, broken: bool) {
         let mut inner = self.inner();
         if broken {

@@ -1,5 +1,5 @@
-//! Mirrored volumes of a cluster in memory: the port `Volumes` with blocks that are numbers. A cable, a
-//! crash or a failed disk does to them what it does to the real ones; every step happens at once.
+//! Fake mirrored volumes: the `Volumes` port with numbers as blocks. Link failures, crashes and disk failures
+//! have the same effects as on real volumes, but every step is instantaneous.
 
 mod path;
 mod resync;
@@ -33,7 +33,7 @@ pub const BLOCKS: usize = 256;
 /// The network that carries mirror data.
 const NETWORK: &str = "inter";
 
-/// Which copy.
+/// Identifies a replica.
 type Which = (ServerName, VolumeName);
 
 /// All disks of the cluster; they outlive nodes.
@@ -48,11 +48,11 @@ struct Inner {
     open: BTreeMap<Which, Live>,
     lives: u64,
     resynced: u64,
-    /// Servers whose program speaks other versions of the frames.
+    /// Servers that support other versions of the mirror protocol.
     wires: BTreeMap<ServerName, Wires>,
 }
 
-/// One copy: what survives its node.
+/// The durable state of a replica.
 #[derive(Clone)]
 struct Copy {
     blocks: Vec<u64>,
@@ -60,18 +60,18 @@ struct Copy {
     history: History,
     disk: DiskState,
     crashed: bool,
-    /// What each peer lacks.
+    /// The blocks that each peer lacks.
     dirty: BTreeMap<ServerName, BTreeSet<usize>>,
-    /// Writes under way.
+    /// Writes in flight.
     log: BTreeSet<usize>,
 }
 
-/// A copy that is open.
+/// An open replica.
 struct Live {
-    /// Tells two openings of the same copy apart.
+    /// Distinguishes two openings of the same replica.
     life: u64,
     lineage: Lineage,
-    /// Where it answers.
+    /// Its listening addresses.
     at: Vec<SocketAddr>,
     events: mpsc::UnboundedSender<VolumeEvent>,
     role: Role,
@@ -79,23 +79,23 @@ struct Live {
     failed: bool,
     diskless: Option<ServerName>,
     modes: BTreeMap<ServerName, PeerMode>,
-    /// As a primary: the peers that let it in, and their lives.
+    /// On a primary: the peers that accepted its connection.
     met: BTreeMap<ServerName, Met>,
     calling: BTreeMap<ServerName, Arc<Task>>,
     resyncs: BTreeMap<ServerName, (Arc<Task>, bool)>,
 }
 
-/// A peer that let a primary in.
+/// A peer that accepted a primary's connection.
 #[derive(Clone, Copy)]
 struct Met {
     epoch: Epoch,
-    /// Which opening of its copy.
+    /// Identifies the opening of the peer's replica.
     life: u64,
-    /// It was said how writes treat it since.
+    /// The peer's write mode has been set since it connected.
     set: bool,
 }
 
-/// A task that ends with its owner.
+/// A task that is aborted on drop.
 struct Task(tokio::task::JoinHandle<()>);
 
 impl Drop for Task {
@@ -144,7 +144,7 @@ impl Inner {
 }
 
 impl Live {
-    /// No stream of before stands any more, as whoever listens is told.
+    /// Closes the streams to the selected peers and reports their loss.
     fn lose(&mut self, which: impl Fn(&ServerName) -> bool, why: &str) {
         let lost: Vec<ServerName> = self.met.keys().filter(|peer| which(peer)).cloned().collect();
         for peer in lost {
@@ -171,12 +171,12 @@ impl Disks {
         Arc::new(OfServer { disks: self.clone(), server: server.clone() })
     }
 
-    /// The process of a server's node is gone: nothing of its volumes is open any more.
+    /// A server's node has died, which closes all its volumes.
     pub(super) fn process_dies(&self, server: &ServerName) {
         self.inner().open.retain(|(of, _), _| of != server);
     }
 
-    /// The guard of a server has ended everything: nothing is written or answered any more.
+    /// A server's guard has self-fenced: its volumes neither write nor answer.
     pub(super) fn stands_down(&self, server: &ServerName) {
         for ((of, _), live) in &mut self.inner().open {
             if of == server && live.role == Role::Primary {
@@ -186,7 +186,7 @@ impl Disks {
         }
     }
 
-    /// A disk fails under its volume.
+    /// Fails the disk under a volume.
     pub fn fail_disk(&self, server: &ServerName, volume: &str) {
         let which = (server.clone(), VolumeName::from(volume));
         let mut inner = self.inner();
@@ -198,12 +198,12 @@ impl Disks {
         }
     }
 
-    /// The program of a server speaks these versions of the frames from here on.
+    /// Sets the mirror protocol versions that a server supports.
     pub fn install(&self, server: &ServerName, wires: Wires) {
         self.inner().wires.insert(server.clone(), wires);
     }
 
-    /// A data path ends by a fault of its own: nothing under way is answered.
+    /// Crashes a data path; I/O in flight is never answered.
     pub fn end_path(&self, server: &ServerName, volume: &str) {
         let ended = self.inner().open.remove(&(server.clone(), VolumeName::from(volume)));
         if let Some(live) = ended {
@@ -211,12 +211,12 @@ impl Disks {
         }
     }
 
-    /// A disk is replaced by an empty one.
+    /// Replaces a disk with an empty one.
     pub fn replace_disk(&self, server: &ServerName, volume: &str) {
         self.inner().copies.remove(&(server.clone(), VolumeName::from(volume)));
     }
 
-    /// The blocks of one copy.
+    /// The blocks of one replica.
     #[must_use]
     pub fn blocks(&self, server: &ServerName, volume: &str) -> Vec<u64> {
         let inner = self.inner();
@@ -224,7 +224,7 @@ impl Disks {
         copy.map(|copy| copy.blocks.clone()).unwrap_or_default()
     }
 
-    /// Where a copy that is open answers.
+    /// The listening addresses of an open replica.
     #[must_use]
     pub fn at(&self, server: &ServerName, volume: &str) -> Vec<SocketAddr> {
         let inner = self.inner();
@@ -232,13 +232,13 @@ impl Disks {
         live.map(|live| live.at.clone()).unwrap_or_default()
     }
 
-    /// Blocks that all resyncs together have copied.
+    /// The total number of blocks copied by resyncs.
     #[must_use]
     pub fn resynced(&self) -> u64 {
         self.inner().resynced
     }
 
-    /// Where the volume's device is, if anywhere. More than one is what must never be.
+    /// The servers that have the volume's device. More than one is a safety violation.
     #[must_use]
     pub fn devices(&self, volume: &str) -> Vec<ServerName> {
         let inner = self.inner();
@@ -247,8 +247,8 @@ impl Disks {
         up.map(|((server, _), _)| server.clone()).collect()
     }
 
-    /// Writes a block through the device on `server`, and waits for the answer; `None` when there is no
-    /// such device (any more), or its I/O fails.
+    /// Writes a block through the device on `server` and waits for completion. `None` if there is no device
+    /// or the I/O fails.
     pub async fn write(&self, server: &ServerName, volume: &str, block: usize, value: u64) -> Option<()> {
         let which = (server.clone(), VolumeName::from(volume));
         let life = self.inner().open.get(&which).filter(|live| live.device).map(|live| live.life)?;
@@ -271,7 +271,7 @@ impl Disks {
         Some(inner.copies.get(&(from, which.1))?.blocks[block])
     }
 
-    /// One try: both legs at once, or a wait for what the machine decides (R26, R32).
+    /// One attempt: writes both replicas at once, or waits for the state machine's decision (R26, R32).
     fn try_write(&self, which: &Which, life: u64, block: usize, value: u64) -> Tried {
         let mut inner = self.inner();
         let Some(live) = inner.open.get(which).filter(|live| live.life == life) else { return Tried::Failed };
@@ -299,7 +299,7 @@ impl Disks {
             if reached && let Some(copy) = inner.copies.get_mut(&(peer.clone(), which.1.clone())) {
                 copy.blocks[block] = value;
                 if diskless.is_some() {
-                    // R27: who has the data records what the other lacks.
+                    // R27: the side that has the data records what the other lacks.
                     copy.dirty.entry(which.0.clone()).or_default().insert(block);
                 }
             } else if *mode == PeerMode::Required {
@@ -319,13 +319,13 @@ impl Disks {
         Tried::Done
     }
 
-    /// Whether the stream of a primary to a peer works at this moment.
+    /// Whether a primary's stream to a peer currently works.
     fn stands(&self, inner: &Inner, which: &Which, peer: &ServerName) -> bool {
         let Some(met) = inner.open.get(which).and_then(|live| live.met.get(peer)) else { return false };
         let there = (peer.clone(), which.1.clone());
         let same = inner.open.get(&there).is_some_and(|live| live.life == met.life);
         let copy = inner.copies.get(&there);
-        // R31: the receiver knows of nothing newer.
+        // R31: the receiver knows no newer epoch.
         let current = copy.is_some_and(|copy| copy.epoch == met.epoch && copy.disk != DiskState::Failed);
         same && current && self.wire.carries(&which.0, peer, NETWORK)
     }

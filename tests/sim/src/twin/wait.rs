@@ -1,16 +1,13 @@
-//! Waiting for what has to happen, at most for so long by the cluster's own time.
+//! Waits with a timeout, measured in the cluster's own time.
 
 use std::{future::Future, time::Duration};
 
-/// Longer than anything takes that a test waits for.
+/// Longer than any wait of a passing test.
 const LIMIT: Duration = Duration::from_secs(30);
-/// Between two looks.
+/// The polling interval.
 const LOOK: Duration = Duration::from_millis(2);
 
-/// Waits for something that has to happen.
-///
-/// # Panics
-/// When it does not happen within half a minute.
+/// Awaits a future. Panics after 30 s.
 pub async fn in_time<T>(what: &str, happens: impl Future<Output = T>) -> T {
     match tokio::time::timeout(LIMIT, happens).await {
         Ok(happened) => happened,
@@ -18,10 +15,7 @@ pub async fn in_time<T>(what: &str, happens: impl Future<Output = T>) -> T {
     }
 }
 
-/// Waits, by looking again and again, until this is so.
-///
-/// # Panics
-/// When it is not within half a minute.
+/// Polls a condition. Panics after 30 s.
 pub async fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let waiting = async {
         while !holds() {

@@ -1,4 +1,4 @@
-//! The network in memory: calls and datagrams that arrive at once, over a longer line, or not at all.
+//! A fake network, on which calls and datagrams arrive instantly, with a delay, or not at all.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,7 +16,7 @@ use tasuki_actors::{
 use tasuki_core::ids::{NetworkName, ServerName};
 use tokio::sync::mpsc;
 
-/// All cables.
+/// All links.
 #[derive(Default)]
 pub struct Wire(Mutex<Plugs>);
 
@@ -30,23 +30,23 @@ struct Plugs {
     sent: BTreeMap<ServerName, Sent>,
 }
 
-/// What a server has sent.
+/// A server's traffic counters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Sent {
-    /// Datagrams: beats, signs of life, gossip.
+    /// Datagrams: heartbeats, Raft heartbeats and gossip.
     pub datagrams: u64,
-    /// Of these, Raft's own.
+    /// The datagrams that belong to Raft.
     pub of_raft: u64,
-    /// Calls, without their answers.
+    /// Calls, not counting replies.
     pub calls: u64,
 }
 
-/// A server's line to all others, where it is not as good as none at all.
+/// A server's link to all others, if it has latency or limited bandwidth.
 #[derive(Clone, Copy, Debug)]
 pub struct Line {
-    /// So long something takes, each way.
+    /// The one-way latency.
     pub away: Duration,
-    /// So much fits through in a second.
+    /// The bandwidth.
     pub bytes_a_second: u32,
 }
 
@@ -87,7 +87,7 @@ impl Wire {
         self.plugs().sent.get(server).copied().unwrap_or_default()
     }
 
-    /// How long so many bytes are on their way.
+    /// The transit time of `length` bytes.
     fn way(&self, from: &ServerName, to: &ServerName, length: usize) -> Duration {
         let plugs = self.plugs();
         let lines = [from, to].into_iter().filter_map(|server| plugs.lines.get(server));
@@ -114,7 +114,7 @@ impl Wire {
 
 impl Plugs {
     fn reaches(&self, from: &ServerName, to: &ServerName) -> bool {
-        // Isolated servers hear one another, and nobody else.
+        // Isolated servers reach only each other.
         self.isolated.contains(from) == self.isolated.contains(to)
     }
 }
@@ -143,7 +143,7 @@ impl PeerTransport for Transport {
         let answered = async {
             tokio::time::sleep(self.wire.way(&self.me, &to.server, body.len())).await;
             match reached() {
-                // A dead process refuses at once, a cut cable never answers.
+                // A dead process refuses at once; a cut link never answers.
                 Some(None) => Err(PeerError::Unreachable("nobody is there".into())),
                 Some(Some(node)) => {
                     let answer = node.serve_peer(&self.me, method, body).await;
@@ -158,10 +158,10 @@ impl PeerTransport for Transport {
     }
 }
 
-/// How long a snapshot may stand still.
+/// How long a snapshot transfer may stall.
 const STALL: Duration = Duration::from_secs(1);
 
-/// A cut cable says nothing, and a snapshot that does not move is given up.
+/// A call over a cut link hangs, except that a stalled snapshot times out.
 async fn silence(method: PeerMethod) -> Result<bytes::Bytes, PeerError> {
     if method == PeerMethod::Snapshot {
         tokio::time::sleep(STALL).await;
@@ -189,7 +189,7 @@ impl LinkSocket for Socket {
         if let Some(socket) = plugs.sockets.get(to).cloned() {
             let body = bytes::Bytes::copy_from_slice(body);
             let datagram = Datagram { from: self.me.clone(), path: path.clone(), body };
-            // A full queue loses the datagram, as a network does.
+            // A full queue drops the datagram, as a real network does.
             if way.is_zero() {
                 let _ = socket.try_send(datagram);
             } else {

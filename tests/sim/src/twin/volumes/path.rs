@@ -1,4 +1,4 @@
-//! The data path of one volume in memory.
+//! The data path of a fake volume.
 
 use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
@@ -17,9 +17,9 @@ use tasuki_core::{
 
 use super::{Disks, Inner, Live, Met, NETWORK, Task, Which};
 
-/// Between two calls, and between two looks whether a stream still stands.
+/// The interval between connection attempts, and between checks of a stream.
 const PAUSE: Duration = Duration::from_millis(5);
-/// How long a call into a cut cable takes to fail.
+/// The time until a call over a cut link fails.
 const SILENCE: Duration = Duration::from_millis(50);
 
 pub(super) struct Path {
@@ -29,7 +29,7 @@ pub(super) struct Path {
 }
 
 impl Path {
-    /// With the open copy, unless this opening is over.
+    /// Runs `with` on the open replica, unless it has been closed since.
     fn live<T>(&self, with: impl FnOnce(&mut Live) -> T) -> Option<T> {
         let mut inner = self.disks.inner();
         inner.open.get_mut(&self.which).filter(|live| live.life == self.life).map(with)
@@ -42,7 +42,7 @@ impl Path {
     }
 }
 
-/// Calls a peer until it lets us in; then looks whether it still does.
+/// Connects to a peer until it accepts, then monitors the connection.
 async fn call(
     disks: Arc<Disks>,
     which: Which,
@@ -83,7 +83,7 @@ async fn call(
     }
 }
 
-/// Hello and answer; `None` when nobody answers.
+/// The handshake; `None` if the peer does not answer.
 fn greet(
     disks: &Disks,
     which: &Which,
@@ -133,7 +133,7 @@ fn greet(
     Some(Ok(VolumeEvent::PeerMet { welcome, differing }))
 }
 
-/// A stream is over: its resync too.
+/// Handles a lost stream, which also ends its resync.
 fn lost_stream(disks: &Disks, which: &Which, life: u64, peer: &ServerName) {
     let mut inner = disks.inner();
     if let Some(live) = inner.open.get_mut(which).filter(|live| live.life == life) {

@@ -1,4 +1,4 @@
-//! Copying in memory what a peer lacks, and comparing two copies.
+//! Resync and verification of fake replicas.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -7,10 +7,10 @@ use tasuki_core::{ids::ServerName, mirror::DiskState};
 
 use super::{BLOCKS, Disks, Inner, Which};
 
-/// For one block.
+/// The time to copy one block.
 const EACH: Duration = Duration::from_millis(1);
 
-/// Copies the union of what either side names (R30), then says so.
+/// Copies the union of both sides' dirty blocks (R30), then reports completion.
 pub(super) async fn run(disks: Arc<Disks>, which: Which, life: u64, peer: ServerName, full: bool) {
     let there = (peer.clone(), which.1.clone());
     let todo: BTreeSet<usize> = {
@@ -54,7 +54,7 @@ pub(super) async fn run(disks: Arc<Disks>, which: Which, life: u64, peer: Server
     }
     if let Some(live) = inner.open.get_mut(&which).filter(|live| live.life == life) {
         let _gone = live.events.send(VolumeEvent::Synced { peer: peer.clone() });
-        // This task is the last to know: it is forgotten, not aborted, when it returns.
+        // This task removes its own handle, so it must be forgotten rather than aborted.
         if let Some((task, _)) = live.resyncs.remove(&peer) {
             drop(inner);
             drop(task);
