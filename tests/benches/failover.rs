@@ -1,11 +1,14 @@
-//! The numbers of a cluster of three on whole machines, as tables in Markdown: what each fault costs
-//! a client outside, where the time goes, what idling and writing cost.
+//! Benchmarks a three-server lab cluster and prints Markdown tables: each fault's outage for an external
+//! client, the phases of a failover, and the cost of idling and writing.
 //!
-//! `cargo bench -p tasuki-tests --bench failover`. `TASUKI_ROUNDS` says how often each fault happens
-//! (10 by default), `TASUKI_BUSY_SECONDS` how long each setting is watched for false alarms (60),
-//! `TASUKI_FAULTS` which faults happen, by parts of their names, `TASUKI_PARTS` which of
-//! formation, costs, monitors, default and tight are wanted, and whether these are: `least`, a cluster that may
-//! go down to 200 ms by itself; `joins`; and `sizes`, clusters of as many servers as `TASUKI_SIZES` says (3,8,16).
+//! Run `cargo bench -p tasuki-tests --bench failover`, with:
+//!
+//! - `TASUKI_ROUNDS`: repetitions of each fault (10).
+//! - `TASUKI_BUSY_SECONDS`: how long each setting is watched for false alarms (60).
+//! - `TASUKI_FAULTS`: the faults, by fragments of their names.
+//! - `TASUKI_PARTS`: any of `formation`, `costs`, `monitors`, `default` and `tight`, and the optional `least`
+//!   (an automatic `detect` down to 200 ms), `joins` and `sizes`.
+//! - `TASUKI_SIZES`: the cluster sizes for `sizes` (3,8,16).
 
 use std::{
     collections::BTreeMap,
@@ -30,11 +33,11 @@ use tasuki_tests::{
     numbers::{Times, ms},
 };
 
-/// How long nothing happens.
+/// The length of the idle measurement.
 const IDLE: Duration = Duration::from_secs(30);
-/// How often monitors look.
+/// The monitors' interval.
 const INTERVAL: Duration = Duration::from_secs(5);
-/// From the tightest that the configuration accepts upwards.
+/// Values of `detect`, starting at the smallest valid one.
 const TIGHT: [u64; 6] = [200, 250, 300, 400, 500, 700];
 
 fn main() -> std::process::ExitCode {
@@ -83,7 +86,7 @@ fn run() -> io::Result<()> {
     Ok(())
 }
 
-/// The same program that is measured, as it is now.
+/// Rebuilds the binary under test.
 fn build() -> io::Result<()> {
     let Some(cargo) = env::var_os("CARGO").filter(|_| env::var_os("TASUKI_PROGRAM").is_none()) else {
         return Ok(());
@@ -165,7 +168,7 @@ fn monitors() -> io::Result<()> {
     Ok(())
 }
 
-/// What a cluster costs by its size.
+/// Measures cost by cluster size.
 fn by_size(rounds: u64) -> io::Result<()> {
     let wanted = env::var("TASUKI_SIZES").unwrap_or_else(|_| "3,8,16".to_owned());
     println!("\n### By size, {rounds} losses of a server that runs the service\n");
@@ -190,8 +193,7 @@ fn by_size(rounds: u64) -> io::Result<()> {
     Ok(())
 }
 
-/// Waits until what a server does costs no less from one interval to the next: the first looks come all at once, and
-/// each is reported.
+/// Waits until a server's load stops falling: the first probes all run at once, and each is reported.
 fn settled(cluster: &Cluster, server: usize) -> io::Result<()> {
     let mut before = f64::INFINITY;
     loop {
@@ -203,7 +205,7 @@ fn settled(cluster: &Cluster, server: usize) -> io::Result<()> {
     }
 }
 
-/// As many servers as there can be join under a service that runs; a false alarm is an error.
+/// Joins the maximum number of servers under a running service. A false alarm is an error.
 fn joins(rounds: u64) -> io::Result<()> {
     println!("\n### {} servers join one after another, ms, {rounds} rounds\n", NAMES.len());
     println!("| busy cores | min | median | max |\n|---|---|---|---|");
@@ -215,7 +217,7 @@ fn joins(rounds: u64) -> io::Result<()> {
     Ok(())
 }
 
-/// A cluster that sets `detect` itself, once it has found its value; then keepalived with this interval.
+/// Measures a cluster whose automatic `detect` has settled, then keepalived with this interval.
 fn by_itself(make: Make, rounds: u64, busy: Duration, advert: Duration) -> io::Result<()> {
     let cluster = Cluster::start(make)?;
     cluster.await_least_detect()?;

@@ -1,6 +1,5 @@
-//! A service for tests of mirrored disks: `ledger FILE ADDRESS` answers at port 8080 of the address.
-//! Every line that it is sent is added to the file and synced before it is sent back: what a client
-//! got back may never be missing.
+//! A service for mirrored-disk tests: `ledger FILE ADDRESS` listens on port 8080. It appends each received
+//! line to the file and syncs it before echoing it, so an echoed line must never be lost.
 
 use std::{
     env,
@@ -16,7 +15,7 @@ fn main() -> io::Result<()> {
     };
     let mut ledger = OpenOptions::new().create(true).append(true).open(file)?;
     let listener = TcpListener::bind((address.as_str(), 8080))?;
-    // One after the other: a test has one client.
+    // Serve sequentially: a test has one client.
     for stream in listener.incoming() {
         let mut stream = stream?;
         let mut line = String::new();
@@ -25,7 +24,7 @@ fn main() -> io::Result<()> {
         }
         ledger.write_all(line.as_bytes())?;
         ledger.sync_all()?;
-        // Whoever has gone meanwhile does not count it as acknowledged.
+        // A client that has disconnected does not count the line as acknowledged.
         let _gone = stream.write_all(line.as_bytes());
     }
     Ok(())

@@ -1,15 +1,16 @@
-//! The numbers of a mirrored volume: what a write costs beside the raw file, two files, plain TCP, and
-//! qemu's user-space mirror, all in one run on this machine. Prints a table of ratios.
+//! Benchmarks a mirrored volume against a raw file, two files, plain TCP and QEMU's user-space mirror, in one
+//! run on this host. Prints a table of ratios.
 //!
-//! `MIRROR_BENCH_DIR` is where the files are made (a folder on the disk to be measured; `/var/tmp`
-//! otherwise), `MIRROR_BENCH_SECONDS` how long each measurement takes (3), `MIRROR_BENCH_ONLY` words of which
-//! a part's title has one (`depth 1,reads`), `MIRROR_BENCH_LINES` the same for the lines of a part. With
-//! `MIRROR_BENCH_CPU=1` each line also says how many microseconds of a processor one operation takes, by
-//! threads: that can be compared also on a machine that does other things. `MIRROR_BENCH_RESYNC_GIB=20` is
-//! the size of a sparse volume of which one block in a hundred is copied, and then all of it.
+//! - `MIRROR_BENCH_DIR`: a directory on the disk to measure (`/var/tmp`).
+//! - `MIRROR_BENCH_SECONDS`: the duration of each measurement (3).
+//! - `MIRROR_BENCH_ONLY`: selects parts by words in their titles (`depth 1,reads`).
+//! - `MIRROR_BENCH_LINES`: selects the lines of a part in the same way.
+//! - `MIRROR_BENCH_CPU=1`: adds CPU microseconds per operation by thread, which are comparable even on a busy
+//!   host.
+//! - `MIRROR_BENCH_RESYNC_GIB=20`: the size of a sparse volume that gets a 1% resync and then a full one.
 //!
-//! Both servers are threads of this process; between them is what a cluster has, gRPC with mutual TLS, over
-//! loopback. The same over plain TCP is a line beside it.
+//! Both servers are threads of this process. They use gRPC with mutual TLS over loopback, as a cluster does;
+//! a separate line shows plain TCP.
 #![allow(clippy::unwrap_used)]
 
 mod nbd;
@@ -70,12 +71,12 @@ fn main() {
     }
 }
 
-/// What a variable lists.
+/// The list in an environment variable.
 fn words(variable: &str) -> Vec<String> {
     std::env::var(variable).map(|it| it.split(',').map(str::to_owned).collect()).unwrap_or_default()
 }
 
-/// Whether a list names this; an empty one names everything.
+/// Whether a filter selects this title. An empty filter selects everything.
 fn names(list: &[String], title: &str) -> bool {
     list.is_empty() || list.iter().any(|word| title.contains(word.as_str()))
 }
@@ -118,7 +119,7 @@ impl Bench {
         OpenOptions::new().read(true).write(true).open(self.file(name)).unwrap()
     }
 
-    /// How often this can be done in a second.
+    /// Operations per second.
     fn count(&self, mut once: impl FnMut(u64)) -> f64 {
         let began = Instant::now();
         let mut count = 0;
@@ -130,7 +131,7 @@ impl Bench {
     }
 }
 
-/// Places all over the first half, none twice in a row.
+/// Offsets spread over the first half, never the same twice in a row.
 fn place(at: u64) -> u64 {
     at.wrapping_mul(0x9E37_79B9_7F4A_7C15) % (SIZE / 2 / BLOCK as u64) * BLOCK as u64
 }

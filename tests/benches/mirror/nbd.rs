@@ -1,4 +1,4 @@
-//! What clients of an NBD export see, measured with fio.
+//! Measures an NBD export with fio.
 
 use std::process::Command;
 
@@ -114,7 +114,7 @@ impl Bench {
     }
 }
 
-/// fio's words for an export.
+/// fio's arguments for an export.
 fn nbd(socket: &str, export: &str) -> Vec<String> {
     vec!["--ioengine=nbd".to_owned(), format!("--uri=nbd+unix:///{export}?socket={socket}")]
 }

@@ -1,4 +1,4 @@
-//! Two servers with a copy each, as threads of this process.
+//! Two servers with one replica each, as threads of this process.
 
 use std::{
     collections::BTreeSet,
@@ -29,12 +29,12 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::{Bench, SIZE};
 
-/// What carries the stream between the servers.
+/// The transport between the servers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Way {
-    /// gRPC with mutual TLS: what a cluster has.
+    /// gRPC with mutual TLS, as in a cluster.
     Tls,
-    /// A TCP connection and nothing more: what the former is compared with.
+    /// Plain TCP, as the baseline.
     Plain,
 }
 
@@ -63,7 +63,7 @@ impl Pair {
         Self::with(bench, way, SIZE, &Options::default())
     }
 
-    /// One larger than the others is sparse.
+    /// A volume larger than the usual size is sparse.
     pub fn with(bench: &Bench, way: Option<Way>, size: u64, options: &Options) -> Self {
         let kind = format!("{way:?}-{:?}", Instant::now()).replace(|it: char| !it.is_alphanumeric(), "");
         let (kiki, lala) = (ServerName::from("kiki"), ServerName::from("lala"));
@@ -113,8 +113,8 @@ impl Pair {
         Self { door: volume.door(), volume, _other: other, events: Some(events) }
     }
 
-    /// Writes this while the peer is absent; how long it then takes to bring it up to date, in seconds,
-    /// once for each of these: whether all is copied.
+    /// Writes while the peer is absent, then times one resync in seconds for each element of `full` (true: a
+    /// full resync).
     pub fn resync(&mut self, writes: impl Iterator<Item = (u64, Vec<u8>)>, full: &[bool]) -> Vec<f64> {
         let peer = ServerName::from("lala");
         let mut events = self.events.take().unwrap();
@@ -167,14 +167,14 @@ impl Pair {
     }
 }
 
-/// Nobody is lost while it is measured.
+/// Timeouts long enough that no peer is lost during a measurement.
 const PATIENT: StreamSettings = StreamSettings {
     connect: Duration::from_secs(10),
     beat: Duration::from_secs(30),
     silence: Duration::from_secs(60),
 };
 
-/// Who the two servers are to one another.
+/// The identities of the two servers.
 struct Cluster {
     kiki: Identity,
     lala: Identity,
@@ -192,7 +192,7 @@ impl Cluster {
     }
 }
 
-/// Hands streams to the other server's copy.
+/// Passes incoming streams to the peer's replica.
 struct Receptionist(Arc<Reception>);
 
 impl Acceptor for Receptionist {
@@ -224,7 +224,7 @@ fn listen(identity: &Identity, volume: &Arc<Volume>) -> (SocketAddr, Option<Mirr
     (at, Some(door))
 }
 
-/// The same without gRPC and TLS, on a thread of its own.
+/// Listens without gRPC and TLS, on its own thread.
 fn listen_plainly(volume: &Arc<Volume>) -> SocketAddr {
     let reception = reception(volume);
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();

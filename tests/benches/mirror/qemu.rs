@@ -1,4 +1,4 @@
-//! qemu's user-space mirrors: one file here, one behind NBD over TCP.
+//! QEMU's user-space mirrors: one local file, and one behind NBD over TCP.
 
 use std::{
     io::{BufRead as _, BufReader, Write as _},
@@ -13,27 +13,27 @@ use serde_json::{Value, json};
 
 use crate::{Bench, has};
 
-/// What the export is made of.
+/// The export's backing storage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// One file.
     Alone,
-    /// Two, each write waiting for both.
+    /// Two files; each write waits for both.
     Quorum,
-    /// One, whose writes wait for a job that makes them on the other too.
+    /// One file, whose writes wait for a mirror job to copy them to the other.
     Mirror,
 }
 
-/// Its daemons.
+/// The running QEMU daemons.
 pub struct Qemu {
-    /// Of the export, which is named `q`.
+    /// The socket of the export, which is named `q`.
     pub socket: String,
     daemons: Vec<Child>,
     _words: Words,
 }
 
 impl Qemu {
-    /// `None` where it is not installed.
+    /// `None` if QEMU is not installed.
     pub fn start(bench: &Bench, kind: Kind) -> Option<Self> {
         if !has("qemu-storage-daemon") {
             return None;
@@ -78,7 +78,7 @@ impl Qemu {
     }
 }
 
-/// The daemon on the other side.
+/// Starts the remote daemon.
 fn far(file: &str, port: u16) -> Child {
     let daemon = Command::new("qemu-storage-daemon")
         .args(["--blockdev", &format!("driver=file,node-name=f,filename={file}")])
@@ -92,14 +92,14 @@ fn far(file: &str, port: u16) -> Child {
     daemon
 }
 
-/// What is said to a daemon.
+/// A control connection to a daemon.
 struct Words {
     to: ChildStdin,
     from: BufReader<ChildStdout>,
 }
 
 impl Words {
-    /// Says this, and waits until something of this kind is told: an answer, or an event.
+    /// Sends a command and waits for a reply or event of the kind `until`.
     fn say(&mut self, what: &str, arguments: &Value, until: &str) {
         writeln!(self.to, "{}", json!({ "execute": what, "arguments": arguments })).unwrap();
         let mut line = String::new();

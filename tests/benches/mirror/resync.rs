@@ -1,4 +1,4 @@
-//! Bringing a copy up to date, with and without compression.
+//! Measures resyncs, with and without compression.
 
 use std::{os::unix::fs::FileExt, time::Instant};
 
@@ -38,7 +38,7 @@ impl Bench {
         println!();
     }
 
-    /// How much compression costs, or gains, on a link that is as fast as memory; and what goes over it.
+    /// The cost or gain of compression on a link as fast as memory, and the bytes sent.
     pub fn packed(&self) {
         let mut table = self.table(PACKED, "MiB/s");
         let megabytes = 256_u64;
@@ -62,7 +62,7 @@ impl Bench {
         println!();
     }
 
-    /// A large sparse volume: what differs at random places, and all of it.
+    /// A large sparse volume: a resync of random blocks, then a full one.
     pub fn one_in_a_hundred(&self, size: u64) {
         let title =
             format!("resync of a sparse volume of {} GiB, one block in a hundred written", size >> 30);

@@ -1,4 +1,4 @@
-//! One write and flush after the other, without an export: what the stream between two servers costs.
+//! Measures the replication stream alone: sequential writes and flushes without an export.
 
 use std::{
     io::{Read as _, Write as _},

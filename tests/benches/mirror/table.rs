@@ -1,4 +1,4 @@
-//! Tables of ratios, and what an operation takes of a processor.
+//! Prints tables of ratios and of CPU time per operation.
 
 use std::{
     collections::BTreeMap,
@@ -9,16 +9,15 @@ use std::{
 
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 
-/// A table whose first line is what the others are compared with.
+/// A table whose first line is the baseline.
 pub struct Table {
     first: Option<f64>,
     lines: Vec<String>,
     cold: Option<PathBuf>,
 }
 
-/// Takes every file here out of the kernel's cache, as fio does with a file that it measures itself. What
-/// is cached in large pieces, since it was written in such, makes small writes to it ten times slower: the
-/// lines would compare how the files were made.
+/// Evicts the directory's files from the page cache, as fio does with its own. A file written in large pieces
+/// is cached in large pieces, which makes small writes ten times slower and would skew the comparison.
 fn forget(folder: &Path) {
     for file in fs::read_dir(folder).unwrap().flatten().filter(|it| it.path().is_file()) {
         let file = fs::File::open(file.path()).unwrap();
@@ -27,7 +26,7 @@ fn forget(folder: &Path) {
     }
 }
 
-/// Nanoseconds of a processor that the threads of this process have had, by their names.
+/// The CPU time of this process's threads in nanoseconds, by thread name.
 fn processor() -> BTreeMap<String, u64> {
     let mut sums = BTreeMap::new();
     for thread in fs::read_dir("/proc/self/task").unwrap().flatten() {
@@ -39,7 +38,7 @@ fn processor() -> BTreeMap<String, u64> {
     sums
 }
 
-/// What one operation took of that, in microseconds.
+/// CPU microseconds per operation.
 fn processor_each(before: &BTreeMap<String, u64>, operations: f64) -> String {
     let each = |(name, nanos): (String, u64)| {
         let more = nanos.saturating_sub(before.get(&name).copied().unwrap_or_default());
@@ -50,13 +49,13 @@ fn processor_each(before: &BTreeMap<String, u64>, operations: f64) -> String {
 }
 
 impl Table {
-    /// Begins one; only these of its lines are measured.
+    /// Starts a table in which only `lines` are measured.
     pub fn new(title: &str, unit: &str, lines: &[String]) -> Self {
         println!("{title} ({unit})");
         Self { first: None, lines: lines.to_vec(), cold: None }
     }
 
-    /// Every line begins without what the kernel has cached of the files in this folder.
+    /// Evicts this directory's files from the page cache before each line.
     pub fn cold(self, folder: &Path) -> Self {
         Self { cold: Some(folder.to_owned()), ..self }
     }

@@ -1,15 +1,15 @@
-//! A server comes back with a new boot id: after a reboot, or as a clone beside the original (R5).
+//! A server returns with a new boot ID: after a reboot, or as a clone next to the original (R5).
 //!
-//! The registry hands the server's groups on when it accepts another boot, or declares the server dead. At that
-//! moment the boot that it knew must not act any more. Raft is reduced to one committed registry and proposals that
-//! commit late and in any order. The stop time is part of the lease, and all clocks are one.
+//! The registry reassigns the server's groups when it accepts another boot or declares the server dead. From
+//! that moment the known boot must not act. Raft is reduced to one committed registry and proposals that
+//! commit late and in any order. The stop time is part of the lease, and there is no clock drift.
 
 use stateright::{Model, Property};
 
 /// In ticks.
 const LEASE: u8 = 2;
 
-/// The rules, each of which can be taken out.
+/// The safety rules, each of which can be disabled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rules {
     /// A node registers by itself only while its server is down, or up with the same boot id.
@@ -34,11 +34,10 @@ impl Rules {
     };
 }
 
-/// The model.
 #[derive(Clone, Copy, Debug)]
 pub struct Boots {
     pub rules: Rules,
-    /// Ticks, and changes of the presence, at most.
+    /// Upper bounds on ticks and on changes of the presence.
     pub time: u8,
     pub revisions: u8,
 }
@@ -63,7 +62,6 @@ pub struct World {
     decision: Option<(Option<Boot>, u8)>,
 }
 
-/// One event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Step {
     Tick,

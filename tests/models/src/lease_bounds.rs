@@ -1,9 +1,10 @@
-//! How long a leader waits for a server while the cluster's times change (R9, `registry/lease_bounds.rs`).
+//! How long a leader waits for a server while the cluster's timing changes (R9, `registry/lease_bounds.rs`).
 //!
-//! One server holds a lease. It may act until the lease's end plus the stop time (guard budget and what the watchdog
-//! adds) of any settings that it learns during that lease. Raft is reduced to one committed registry, a leader that
-//! is replaced at any moment by one that remembers nothing, and the previous leader, which still grants from its last
-//! round. All clocks are one. The model in [`crate::votes`] covers what is left out here.
+//! One server holds a lease. It may act until the lease expires plus the stop time (guard budget and the
+//! watchdog's share) of any settings that it learns during that lease. Raft is reduced to one committed
+//! registry, a leader that can be replaced at any moment by one without memory, and the previous leader,
+//! which still grants from its last round. There is no clock drift. The model in [`crate::votes`] covers what
+//! is left out here.
 
 use stateright::{Model, Property};
 
@@ -28,7 +29,7 @@ impl Times {
     }
 }
 
-/// The rules, each of which can be taken out.
+/// The safety rules, each of which can be disabled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rules {
     /// The bound covers all earlier settings, not only the previous one.
@@ -53,11 +54,10 @@ impl Rules {
     };
 }
 
-/// The model.
 #[derive(Clone, Copy, Debug)]
 pub struct LeaseBounds {
     pub rules: Rules,
-    /// Ticks, changes of the times, and elections, at most.
+    /// Upper bounds on ticks, timing changes and elections.
     pub time: Time,
     pub changes: u8,
     pub elections: u8,
@@ -85,7 +85,7 @@ pub struct World {
     /// A proposed expiry, with the stamp that it names.
     expiry: Option<u8>,
     expired: bool,
-    /// The times that the holder's guard goes by.
+    /// The timing that the holder's guard uses.
     told: Times,
     lease_end: Time,
     /// The guard has let the watchdog run until then.
@@ -93,7 +93,6 @@ pub struct World {
     declared_dead: bool,
 }
 
-/// One event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Step {
     Tick,

@@ -1,7 +1,6 @@
-//! Small models of what must never go wrong, walked through state by state: votes and leases
-//! together, lease bounds, new boots, and the mirror.
-//! Each rule of the safety rules that a model knows can be taken out, and
-//! must then be missed. What a model leaves out is said in its head comment.
+//! Small models of the safety properties, checked exhaustively: votes with leases, lease bounds, new boots,
+//! and the mirror. Each safety rule in a model can be disabled, and the checker must then find a violation.
+//! Each model's head comment says what it leaves out.
 
 pub mod boots;
 pub mod lease_bounds;

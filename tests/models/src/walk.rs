@@ -1,24 +1,24 @@
-//! Walks through a model, breadth first, and says how far it came.
+//! Explores a model breadth first and reports the coverage.
 
 use std::{fmt::Debug, hash::Hash, time::Instant};
 
 use stateright::{Checker, Expectation, HasDiscoveries, Model};
 
-/// What a walk found.
+/// The result of a model check.
 #[derive(Clone, Debug)]
 pub struct Walk<Step> {
-    /// What was broken, and the shortest way there.
+    /// The violated property and its shortest counterexample.
     pub broken: Option<(&'static str, Vec<Step>)>,
-    /// Different states.
+    /// The number of distinct states.
     pub states: usize,
-    /// There are no others within the bounds.
+    /// Every state within the bounds was visited.
     pub complete: bool,
-    /// What was to be reached at least once, and was not.
+    /// Reachability properties that were never satisfied.
     pub never: Vec<&'static str>,
 }
 
-/// Walks until something is broken, there is nothing left, or so many states were made (the same one
-/// several times, if several ways lead to it). Prints one line.
+/// Explores until a property is violated, the state space is exhausted, or `most` states have been generated
+/// (counting duplicates). Prints one line.
 pub fn walk<M>(name: &str, model: M, most: usize) -> Walk<M::Action>
 where
     M: Model + Send + Sync + 'static,

@@ -1,6 +1,6 @@
-//! A mirrored volume, every state within the printed bounds: no answered write is lost, none comes
-//! back after a read that did not see it, and good copies in step are equal. Without any one of the
-//! rules something is broken. `just model` goes further.
+//! Checks every state of a mirrored volume within the printed bounds: no acknowledged write is lost, none
+//! reappears after a read that missed it, and in-sync replicas are equal. Disabling any one rule causes a
+//! violation. `just model` uses larger bounds.
 
 use tasuki_models::{
     mirror::{Bounds, Mirror, Rules, Step},

@@ -1,5 +1,5 @@
-//! A takeover waits until the old owner cannot act any more: while the times change, and when a second machine
-//! claims to be the same server. Without any one rule a group has two owners.
+//! A takeover waits until the old owner cannot act, also while the timing changes and when a second machine
+//! claims to be the same server. Disabling any one rule gives a group two owners.
 
 use tasuki_models::{
     boots::{self, Boots},

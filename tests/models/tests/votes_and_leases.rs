@@ -1,6 +1,6 @@
-//! Votes and leases, every state within the printed bounds: never two owners, nothing committed is
-//! lost, and whom the record names alone is not deposed by a server that comes back. Without any one
-//! of the rules something is broken. `just model` goes further.
+//! Checks every state of votes and leases within the printed bounds: there are never two owners, no committed
+//! entry is lost, and a returning server never deposes the record's sole owner. Disabling any one rule causes
+//! a violation. `just model` uses larger bounds.
 
 use tasuki_models::{
     votes::{Bounds, Rules, Step, Votes},
@@ -25,7 +25,7 @@ const TWO: Bounds = Bounds {
     asks: false,
     quorum_checks: false,
 };
-/// Two servers that part and become two again: longer logs and more terms, less time.
+/// Two servers that separate and reunite: longer logs and more terms, less time.
 const RETURN: Bounds = Bounds { log: 6, term: 5, time: 1, changes: true, ..TWO };
 /// Three servers.
 const THREE: Bounds = Bounds { servers: 3, time: 2, term: 2, log: 3, ..TWO };
@@ -34,7 +34,7 @@ const OWNERS: &str = "never two owners";
 const KEPT: &str = "what is committed is kept";
 const SHAKEN: &str = "whom the record names is not shaken";
 
-/// No more than this is kept in memory; within it, the walks of CI are complete.
+/// The memory limit, in states. The checks in CI complete within it.
 const MOST: usize = 60_000_000;
 
 fn look(name: &str, rules: Rules, bounds: Bounds) -> Walk<Step> {
@@ -46,11 +46,11 @@ fn holds(name: &str, bounds: Bounds) {
     let walk = look(name, Rules::ALL, bounds);
     assert_eq!(walk.broken, None, "{name}");
     assert!(walk.complete, "{name}: more states than {MOST}");
-    // A lease is two ticks: nobody can take anything over sooner.
+    // A lease is two ticks, so no takeover can happen sooner.
     assert!(bounds.time < 2 || walk.never.is_empty(), "{name}: never {:?}", walk.never);
 }
 
-/// What is broken without one rule.
+/// Asserts the violation that disabling one rule causes.
 fn missed(name: &str, rules: Rules, bounds: Bounds, what: &str) {
     assert_ne!(rules, Rules::ALL, "{name} is in");
     let found = look(name, rules, bounds).broken.map(|(what, _)| what);
@@ -79,7 +79,7 @@ fn three_servers() {
     holds("three servers and a pause", Bounds { pauses: 1, ..THREE });
 }
 
-/// R2a: a new leader waits for no longer than its voters say.
+/// R2a: a new leader waits only as long as its voters' reports require.
 #[test]
 fn a_new_leader_asks_when_others_were_answered() {
     let asks = Bounds { asks: true, ..THREE };

@@ -1,7 +1,6 @@
-//! The simulator bites: a rule that is taken out is noticed within the runs that
-//! `tasuki_sim::bites` states. Every rule, and how far each search went, is in
-//! `docs/decisions/015-simulator.md`; those that take long are left to `just bite`, which sets
-//! `TASUKI_BITE`.
+//! Mutation tests of the simulator: disabling a rule must be detected within the number of runs that
+//! `tasuki_sim::bites` states. `docs/decisions/015-simulator.md` lists every rule and the extent of its
+//! search. Slow ones run only under `just bite`, which sets `TASUKI_BITE`.
 
 #![allow(clippy::unwrap_used)]
 
@@ -9,7 +8,7 @@ use std::{process::Command, sync::Mutex, thread, time::Instant};
 
 use tasuki_sim::bites::{BITES, Bite};
 
-/// How a rule was missed, or else which run noticed and what it said.
+/// The run that detected the mutation and its violation, or why it was missed.
 fn search(bite: &Bite, within: u64) -> Result<String, String> {
     let mut command = Command::new(tasuki_sim::program());
     command.args(["--bite", "--rule", bite.rule, "--runs", &within.to_string()]);
@@ -27,11 +26,11 @@ fn a_rule_that_is_taken_out_is_noticed() {
         println!("{:<20} is left to just bite", bite.rule);
     }
     assert!(!tried.is_empty());
-    // The quickest to be found first.
+    // Quickest first.
     tried.sort_by_key(|(within, _)| *within);
     let began = Instant::now();
     let (next, missed) = (Mutex::new(tried.iter()), Mutex::new(Vec::new()));
-    // One search a processor: most end with their first run.
+    // One search per CPU: most end with their first run.
     thread::scope(|scope| {
         for _ in 0..thread::available_parallelism().map_or(1, usize::from) {
             scope.spawn(|| {

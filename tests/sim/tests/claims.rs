@@ -1,5 +1,5 @@
-//! Named locks and crews while servers are lost, cut off and started again: the real actors and Raft, in paused
-//! time. What many programs saw is written down, and has to be one history.
+//! Locks and crews while servers fail, are cut off and restart, over the real actors and Raft in paused time.
+//! The recorded histories of many programs must be linearizable.
 
 use std::{
     sync::{
@@ -30,12 +30,12 @@ use tokio::{
 const DETECT: Duration = Duration::from_secs(2);
 const ALL: [&str; 3] = ["kiki", "lala", "mimi"];
 
-/// One time that a program held a lock.
+/// One period in which a program held a lock.
 #[derive(Clone, Debug)]
 struct Held {
     lock: usize,
     token: Epoch,
-    /// When it asked for it, was told that it has it, and believed so last.
+    /// When it requested the lock, was granted it, and last believed that it held it.
     asked: Instant,
     began: Instant,
     ended: Instant,
@@ -54,7 +54,7 @@ async fn three() -> Twin {
     twin
 }
 
-/// A program that takes one lock after the other, until it is killed. It is far away from its node, or near.
+/// A local or remote program that takes one lock after another until it is killed.
 async fn program(node: NodeHandle, number: usize, history: History) {
     let by = || Author::Operator(format!("program {number}"));
     for round in number.. {
@@ -73,7 +73,7 @@ async fn program(node: NodeHandle, number: usize, history: History) {
                 Word::Waits(_) => assert!(held.is_none(), "who holds it does not wait for it again"),
                 Word::Lost => break,
                 Word::Yours { token, span } => {
-                    // As long as it may believe, should it hear nothing more.
+                    // The latest time at which it may still assume the lock without further news.
                     let (now, mut history) = (Instant::now(), history.lock().unwrap());
                     let (at, _) = *held.get_or_insert_with(|| {
                         let token = token.unwrap();
@@ -91,7 +91,7 @@ async fn program(node: NodeHandle, number: usize, history: History) {
     }
 }
 
-/// There is one order in which all of this can have happened, one after the other, and it is that of the tokens.
+/// Asserts that the history is linearizable in the order of the fencing tokens.
 fn is_one_history(all: &[Held]) {
     for which in 0..2 {
         let mut of_one: Vec<&Held> = all.iter().filter(|held| held.lock == which).collect();
@@ -103,7 +103,7 @@ fn is_one_history(all: &[Held]) {
         }
         for (at, later) in of_one.iter().enumerate() {
             for earlier in &of_one[..at] {
-                // Whoever asked only when another one had it comes after that one.
+                // A request made after another program's grant must be granted later.
                 assert!(earlier.asked <= later.began, "{earlier:?} {later:?}");
             }
         }
@@ -125,7 +125,7 @@ impl Programs<'_> {
         }
     }
 
-    /// They die with their node, or notice at once that it has gone.
+    /// The programs die with their node, or notice its death at once.
     fn end(&mut self, server: &ServerName) {
         let now = Instant::now();
         self.running.retain(|(on, running)| {
@@ -134,7 +134,7 @@ impl Programs<'_> {
             }
             on != server
         });
-        // Nobody else believes beyond now in what these held: which ones they were is not noted.
+        // Truncate all holds at this moment, because the history does not record which were theirs.
         self.history.lock().unwrap().iter_mut().for_each(|held| held.ended = held.ended.min(now));
     }
 
@@ -154,7 +154,7 @@ async fn r41_what_programs_saw_of_locks_is_one_history_also_when_leaders_and_hol
     for round in 0..4 {
         let lost = if round % 2 == 0 { leader(&twin).await } else { holder(&twin).await };
         if matches!(round, 1 | 2) {
-            // Its programs live on, and have to find out by themselves.
+            // Its programs keep running and must detect the loss themselves.
             twin.isolate(std::slice::from_ref(&lost));
             twin.until("it is judged gone", |state| state.presence(&lost).is_some_and(|it| !it.up)).await;
             programs.until_held(20).await;
@@ -249,7 +249,7 @@ async fn r41_a_remote_holder_keeps_its_last_renewal_through_a_disconnect_and_a_r
         let (holder, mut waiter) = holder_and_waiter(&twin, false).await;
         let (kiki, id) = (twin.node(&"kiki".into()).unwrap(), holder.id());
         assert!(twin.node(&"lala".into()).unwrap().renew(waiter.id()).is_err(), "it only waits");
-        // What the stream promised is long over.
+        // The validity that the stream promised has long expired.
         sleep(DETECT * 2).await;
         let until = Instant::now() + kiki.renew(id).unwrap();
         drop(holder);

@@ -1,4 +1,4 @@
-//! What stopped comes back by itself: over the real actors and Raft, with machines in memory.
+//! Stopped groups restart automatically. Real actors and Raft, fake machines.
 
 use std::{collections::BTreeMap, time::Duration};
 

@@ -1,5 +1,5 @@
-//! The resource engine over the real actors and Raft: dependencies, pools, monitors and checks,
-//! with machines and cables in memory.
+//! The resource engine: dependencies, pools, monitors and health checks. Real actors and Raft, fake machines
+//! and links.
 
 use std::time::Duration;
 
@@ -55,7 +55,7 @@ fn app_on_db() -> ClusterConfig {
     config
 }
 
-/// What happened to `db` and `app` on a machine, in order.
+/// The events of `db` and `app` on a machine, in order.
 fn story(machine: &Machine) -> Vec<String> {
     let said = machine.log().into_iter().filter_map(|(_, what)| match what {
         Happening::Started((_, resource)) => Some(format!("+{resource}")),
@@ -135,7 +135,7 @@ async fn a_more_important_pool_takes_a_server_over_and_gives_one_back() {
     config.resources.insert("nightly".into(), nightly);
     let twin = form(config).await;
 
-    // Where shop runs, as the instances say whose number is the server's; and where nightly does.
+    // The servers that run shop, where instance numbers are server numbers; and where nightly runs.
     let shops = |state: &State| -> Vec<ServerName> {
         (1..=3).filter_map(|number| online_on(state, &format!("shop#{number}"))).collect()
     };
@@ -229,7 +229,7 @@ async fn an_ip_monitor_fails_over_at_once_and_a_standbys_finding_moves_nothing()
 
     twin.machine(&"lala".into()).answers(GATEWAY.parse().unwrap(), false);
     all_find(&twin, [Normal, Error, Normal]).await;
-    // Lala's findings are said again and again; web stays, and nothing of it is counted.
+    // Lala's monitor keeps failing; web stays, and its failure counts do not change.
     let looks = twin.machine(&"lala".into()).looked(GATEWAY);
     twin.until("lala has found it bad some more times", |_| {
         twin.machine(&"lala".into()).looked(GATEWAY) > looks + 5

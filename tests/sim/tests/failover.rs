@@ -1,5 +1,4 @@
-//! Failover over the real actors and Raft, with machines and cables in memory.
-//! Rules R1 to R8 and R13.
+//! Failover. Real actors and Raft, fake machines and links. Rules R1 to R8 and R13.
 
 use std::time::Duration;
 
@@ -17,7 +16,7 @@ use tasuki_sim::twin::{Happening, Twin, config, online_on, servers, until};
 use tokio::time::Instant;
 
 const DETECT: Duration = Duration::from_secs(2);
-/// Longer than a lease and its grace: one that is not renewed ends meanwhile.
+/// Longer than a lease plus its grace period, so an unrenewed lease expires.
 const A_LEASE: Duration = DETECT.saturating_mul(2);
 
 async fn three() -> Twin {
@@ -50,7 +49,7 @@ async fn a_lost_server_is_taken_over_and_comes_back() {
     twin.assert_one_owner_at_a_time();
 }
 
-/// R2a: the voters know when the lease ends that the lost leader gave out last.
+/// R2a: the voters know when the lost leader's last lease expires.
 #[tokio::test(start_paused = true)]
 async fn the_loss_of_the_leader_takes_no_longer_than_any_other() {
     let twin = three().await;
@@ -218,7 +217,7 @@ async fn r11_a_cut_off_leader_reads_and_commits_nothing() {
     let leader = twin.leader().unwrap();
     twin.isolate(std::slice::from_ref(&leader));
     let node = twin.node(&leader).unwrap();
-    // Its own metrics may still call it the leader: neither a read nor a write may believe them.
+    // Its own metrics may still show it as leader; neither reads nor writes may trust them.
     assert!(node.read().await.is_err(), "a read needs a quorum");
     let command = Command::StopGroup { group: "web".into(), force: false };
     let written = node.propose(Author::Operator("test".into()), command, None, Vec::new()).await;
@@ -282,7 +281,7 @@ async fn actors_that_die_disturb_no_service() {
     tokio::time::sleep(A_LEASE).await;
     let log = twin.machine(&"kiki".into()).log();
     assert_eq!(log.len(), 1, "started once, and nothing since: {log:?}");
-    // What died does its work again: the end of the service is noticed, and the group moves.
+    // The restarted actor works again: it detects the service's exit, and the group moves.
     twin.machine(&"kiki".into()).kill_service("web", "service");
     twin.until("the restart was counted", |state| {
         state.groups[&"web".into()].failures.value.of(&"service".into(), &"kiki".into()).retries == 1

@@ -1,4 +1,4 @@
-//! Servers that are far away, or behind a slow line: the registry reaches them, and their votes count.
+//! Servers on high-latency or slow links receive the registry, and their votes count.
 
 use std::time::Duration;
 
@@ -31,7 +31,7 @@ async fn a_voter_fifty_milliseconds_away_makes_a_quorum() {
     assert!(!twin.machine(&kiki).log().iter().any(stood), "its lease was renewed all the time");
     assert_eq!(twin.machine(&kiki).starts(), 1);
 
-    // And who is left elects another leader with it.
+    // With its vote, the survivors elect a new leader.
     twin.boot(&lala).await;
     twin.until_whole().await;
     twin.kill_machine(&kiki).await;
@@ -44,7 +44,7 @@ async fn a_server_behind_a_slow_line_receives_the_whole_registry() {
     let twin = three().await;
     let [kiki, mimi] = ["kiki", "mimi"].map(ServerName::from);
     twin.kill_machine(&mimi).await;
-    // More entries than the log keeps, and more bytes than a line like this carries in some seconds.
+    // More entries than the log retains, and several seconds' worth of data for this link.
     let node = twin.node(&kiki).unwrap();
     for some in 0..60 {
         let mut under_way = JoinSet::new();
@@ -64,7 +64,7 @@ async fn a_server_behind_a_slow_line_receives_the_whole_registry() {
     })
     .await;
     if !twin.newest().presence(&mimi).is_some_and(|presence| presence.up) {
-        // It presented itself before it had everything, and got no lease: its guard begins it anew.
+        // It registered before it had caught up and got no lease, so its guard restarts it.
         twin.kill_node(&mimi).await;
         twin.boot(&mimi).await;
     }

@@ -1,5 +1,4 @@
-//! Fencing over the real actors and Raft; the devices cut the power of machines in memory.
-//! Rules R5, R12, R13 and R36.
+//! Fencing. Real actors and Raft; the devices power off fake machines. Rules R5, R12, R13 and R36.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -19,8 +18,7 @@ use tokio::time::Instant;
 
 const DETECT: Duration = Duration::from_secs(1);
 
-/// Three servers, each with these levels of devices. Their watchdogs are slow, so that a takeover by
-/// time alone would take long.
+/// Three servers, each with these fencing levels. Slow watchdogs make a takeover by timeout take long.
 fn with_fences(levels: &[&[&str]]) -> ClusterConfig {
     let mut config = config(3, DETECT);
     config.settings.timing.watchdog = DETECT * 4;
@@ -45,7 +43,7 @@ async fn three(levels: &[&[&str]]) -> Twin {
     formed(with_fences(levels)).await
 }
 
-/// The same, where `dog` is the servers' own watchdogs.
+/// The same, where `dog` is each server's own watchdog.
 async fn three_with_dogs(levels: &[&[&str]]) -> Twin {
     let mut config = with_fences(levels);
     config.settings.timing.watchdog = Duration::ZERO;
@@ -80,13 +78,13 @@ async fn propose(twin: &Twin, command: Command) {
     twin.command(&"lala".into(), command).await;
 }
 
-/// The newest term that anybody alive knows.
+/// The newest term that any running node knows.
 fn term(twin: &Twin) -> u64 {
     let alive = twin.others(&kiki()).into_iter().filter_map(|server| twin.node(&server));
     alive.map(|node| node.status().raft.term.0).max().unwrap_or(0)
 }
 
-/// The wait of a takeover by time alone, which a fence spares.
+/// The takeover wait, which fencing avoids.
 fn long_wait() -> Duration {
     with_fences(&[]).settings.timing.takeover_wait()
 }
@@ -115,7 +113,7 @@ async fn r36_while_the_fence_fails_nobody_takes_over_until_it_works() {
     twin.power().break_device("ipmi");
     twin.isolate(&[kiki()]);
     twin.until("the fencing has failed", |state| is(state, &FencingState::Failed)).await;
-    // Longer than any wait by time alone: only that would show a takeover that did not wait.
+    // Outlast the takeover wait, to expose a takeover that does not wait for fencing.
     tokio::time::sleep(long_wait() * 3 / 2).await;
     let state = twin.node(&"lala".into()).unwrap().state();
     assert_eq!(state.groups[&"web".into()].ownership.value.owner, Some(kiki()));
@@ -187,7 +185,7 @@ async fn at_most_one_fencing_a_target_also_when_the_leader_changes() {
     propose(&twin, Command::StopGroup { group: "web".into(), force: false }).await; // any other change
     twin.until("it is confirmed", |state| is(state, &by(&["ipmi"]))).await;
     assert_eq!(twin.power().most_at_once(), 1);
-    // A leader that was deposed before it had said what came of its try leaves it to the next to try again.
+    // If a leader is deposed before it reports its attempt, the next leader tries again.
     let (tries, leaders) = (twin.power().tries(), 1 + term(&twin).saturating_sub(before));
     assert!((1..=leaders).contains(&(tries.len() as u64)), "{leaders} leaders: {tries:?}");
 }
@@ -219,8 +217,8 @@ async fn a_server_that_stops_in_order_is_not_fenced() {
     twin.assert_one_owner_at_a_time();
 }
 
-/// R9, R10: nothing is ordered; the leader waits until the watchdog that is there has done its work,
-/// whatever time-out was configured.
+/// R9, R10: no device is triggered. The leader waits for the armed watchdog's actual timeout, whatever was
+/// configured.
 #[tokio::test(start_paused = true)]
 async fn r10_an_armed_watchdog_confirms_once_its_time_has_passed() {
     let twin = three_with_dogs(&[&["dog"]]).await;
@@ -236,7 +234,7 @@ async fn r10_an_armed_watchdog_confirms_once_its_time_has_passed() {
     twin.until_online("web", &twin.others(&kiki())).await;
     let took = began.elapsed();
     println!("taken over after {took:?}; its watchdog may take {:?}", timing.takeover_wait());
-    // Its last lease was granted within a lease before it was cut off.
+    // Its last lease was granted at most one lease before the cut.
     assert!(took + timing.lease >= timing.takeover_wait(), "{took:?}");
     twin.until("the watchdog has confirmed it", |state| is(state, &by(&["dog"]))).await;
     assert_eq!(twin.power().tries(), [], "no device was ordered to do anything");
@@ -254,13 +252,13 @@ async fn r10_a_watchdog_that_nobody_told_of_confirms_nothing() {
     twin.machine(&"lala".into()).arm_watchdog(DETECT);
     twin.isolate(&[kiki()]);
     twin.until("the fencing has failed", |state| is(state, &FencingState::Failed)).await;
-    // As that is known somewhere: lala may not have heard of the second try yet.
+    // Use the newest state: lala may not know of the second attempt yet.
     let state = twin.newest();
     let tried: Vec<&str> = fencing(&state).unwrap().tries.iter().map(|t| t.device.as_str()).collect();
     assert!(tried.starts_with(&["dog", "ipmi"]), "{tried:?}"); // perhaps tried once more already
     let why = fencing(&state).unwrap().tries[0].error.clone().unwrap();
     assert!(why.contains("reported no watchdog"), "{why}");
-    // Longer than any wait by time alone: only that would show a takeover that did not wait.
+    // Outlast the takeover wait, to expose a takeover that does not wait for fencing.
     tokio::time::sleep(Timing::from_detect(DETECT).takeover_wait() * 3 / 2).await;
     let state = twin.node(&"lala".into()).unwrap().state();
     assert_eq!(state.groups[&"web".into()].ownership.value.owner, Some(kiki()));

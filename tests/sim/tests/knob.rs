@@ -1,4 +1,4 @@
-//! `detect = "auto"`: the cluster sets the knob, over the real actors and Raft.
+//! `detect = "auto"`: the adaptive detection timeout, over the real actors and Raft.
 
 use std::time::Duration;
 
@@ -122,7 +122,7 @@ async fn a_server_that_is_late_again_and_again_gets_more_time_and_keeps_what_it_
     twin.assert_one_owner_at_a_time();
 }
 
-/// The kinds of what all nodes tell while this happens and for a while after, each with its object.
+/// The kind and object of every event that nodes emit during `happens` and shortly after.
 async fn told(twin: &Twin, happens: impl FnOnce()) -> Vec<String> {
     let all = servers(&["kiki", "lala", "mimi"]);
     let mut heard: Vec<_> = all.iter().map(|server| twin.node(server).unwrap().events()).collect();
@@ -142,7 +142,7 @@ async fn a_calm_server_asks_once_a_round_over_one_network_and_loses_nothing_with
     let before = twin.sent(&follower);
     assert_eq!(told(&twin, || {}).await, [""; 0]);
     let after = twin.sent(&follower);
-    // Ten requests, ten answers to rounds, slow beats on three paths, and gossip.
+    // Ten requests, ten replies to rounds, slow heartbeats on three paths, and gossip.
     let a_second = (after.datagrams - before.datagrams) / 5;
     assert!(a_second <= 35 && after.calls == before.calls, "{before:?} {after:?}");
 
@@ -159,7 +159,7 @@ async fn a_calm_server_asks_once_a_round_over_one_network_and_loses_nothing_with
     assert_eq!(detect(&twin.newest()), LEAST);
 }
 
-/// Whenever the leader is cut off after the change: some lease of the old length may have just been granted.
+/// Whenever the leader is cut off after the change, it may just have granted a lease of the old length.
 #[tokio::test(start_paused = true)]
 async fn r9_a_new_leader_waits_for_leases_from_before_detect_was_lowered() {
     for (after, restarts) in [(20, false), (20, true), (500, false), (3150, false)] {
@@ -180,7 +180,8 @@ async fn r9_a_new_leader_waits_for_leases_from_before_detect_was_lowered() {
     }
 }
 
-/// With the least `detect`, the leader or another server is lost at every moment of a round: what runs elsewhere goes on.
+/// At the minimum `detect`, loses the leader or another server at every point of a round. Groups on other
+/// servers must keep running.
 pub async fn nothing_else_stops(mut config: ClusterConfig) {
     config.settings.timing = knob::timing(knob::allowed(&config.settings), &config.settings);
     let (kiki, lala) = ("kiki".into(), "lala".into());

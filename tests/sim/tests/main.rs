@@ -1,6 +1,5 @@
-//! Clusters in this process, over the real actors and Raft: one file a subject. Their time is tokio's,
-//! and paused: a test that waits for a minute takes as long as what happens in it takes to compute.
-//! `cargo test -p tasuki-sim --test twins failover` runs one file's.
+//! Tests of in-process clusters with the real actors and Raft, one file per subject. They use tokio's paused
+//! time, so waiting costs nothing. `cargo test -p tasuki-sim --test twins failover` runs one file.
 
 #![allow(clippy::unwrap_used)]
 

@@ -1,6 +1,5 @@
-//! Mirrored volumes over the real actors and Raft, with cables and disks in memory: what a client
-//! saw acknowledged is there after every failover, and only good copies are opened. Rules R25 to R31,
-//! R40.
+//! Mirrored volumes over the real actors and Raft, with fake links and disks. Acknowledged writes survive
+//! every failover, and only in-sync replicas are opened. Rules R25 to R31, R40.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -40,7 +39,7 @@ fn set(names: &[&str]) -> BTreeSet<ServerName> {
     names.iter().map(|name| ServerName::from(*name)).collect()
 }
 
-/// Servers of which the first `copies` keep copies, and may run the group.
+/// A configuration in which the first `copies` servers have replicas and may run the group.
 fn mirrored(servers: usize, copies: usize, change: impl Fn(&mut MirrorDiskConfig)) -> ClusterConfig {
     let mut config = config(servers, DETECT);
     let group = config.groups.get_mut(&"web".into()).unwrap();
@@ -64,7 +63,7 @@ fn volume(state: &State) -> Option<&Volume> {
     state.volumes.get(&VolumeName::from(VOLUME)).map(|item| &item.value)
 }
 
-/// Until the registry has these copies as the good ones.
+/// Waits until the registry lists exactly these replicas as in sync.
 async fn until_good(twin: &Twin, names: &[&str]) {
     let wanted = set(names);
     twin.until(&format!("the good copies are {names:?}"), |state| {
@@ -73,14 +72,14 @@ async fn until_good(twin: &Twin, names: &[&str]) {
     .await;
 }
 
-/// A client: writes numbers that grow, wherever the device is, and keeps what was acknowledged.
+/// A client that writes increasing numbers wherever the device is, and records the acknowledged ones.
 struct Client {
     twin: Arc<Twin>,
     /// For each block the last number that was acknowledged, and the last that was tried.
     told: Arc<Mutex<BTreeMap<usize, (u64, u64)>>>,
     /// The last number.
     number: Arc<AtomicU64>,
-    /// Taken while it writes; held by who wants it to rest.
+    /// Locked during each write; holding it pauses the client.
     turn: Arc<tokio::sync::Mutex<()>>,
     resting: Option<tokio::sync::OwnedMutexGuard<()>>,
     task: JoinHandle<()>,
@@ -115,7 +114,7 @@ impl Client {
         Self { twin: twin.clone(), told, number, turn, resting: None, task }
     }
 
-    /// It writes nothing for a while, or goes on.
+    /// Pauses or resumes the client.
     async fn rest(&mut self, rest: bool) {
         self.resting = if rest { Some(self.turn.clone().lock_owned().await) } else { None };
     }
@@ -124,14 +123,14 @@ impl Client {
         self.told.lock().unwrap().values().filter(|(acknowledged, _)| *acknowledged > 0).count()
     }
 
-    /// Until so many more writes than now have been acknowledged.
+    /// Waits for further acknowledged writes.
     async fn goes_on(&self) {
         let last = || self.told.lock().unwrap().values().map(|(acknowledged, _)| *acknowledged).max();
         let before = last();
         until("the client writes on", || last() > before.map(|number| number + 20)).await;
     }
 
-    /// Every block holds what was acknowledged last, or a later write that was tried.
+    /// Every block holds its last acknowledged write, or a later attempted one.
     fn check(&self) {
         let devices = self.twin.disks().devices(VOLUME);
         let server = devices.first().expect("a device");
@@ -151,7 +150,7 @@ impl Drop for Client {
     }
 }
 
-/// Three servers, the first two with a copy, both good; the first runs the group, and a client writes.
+/// Three servers, the first two with in-sync replicas. The first runs the group, and a client writes.
 async fn served() -> (Arc<Twin>, Client) {
     let twin = form(mirrored(3, 2, |_| {})).await;
     twin.until_online("web", &[kiki()]).await;
@@ -165,7 +164,7 @@ async fn propose(twin: &Twin, by: &ServerName, command: Command) {
     twin.command(by, command).await;
 }
 
-/// Until the leader has looked again after one more change of the registry.
+/// Waits until the leader has planned again after a further registry change.
 async fn wait_for_decisions(twin: &Twin) {
     let revision = twin.node(&lala()).unwrap().state().revision;
     let token = Command::IssueToken {
@@ -184,8 +183,8 @@ async fn move_to(twin: &Twin, by: &ServerName, to: &ServerName) {
     propose(twin, by, command).await;
 }
 
-/// The owner dies while it writes; the other copy has every acknowledged write, goes on alone, and the
-/// first one comes back by a resync of what differs only, and may take over again.
+/// The owner dies during writes. The other replica has every acknowledged write and continues alone. The
+/// first returns through a partial resync and may take over again.
 #[tokio::test(start_paused = true)]
 async fn r25_r28_what_was_acknowledged_is_there_after_every_failover() {
     let (twin, mut client) = served().await;
@@ -196,7 +195,7 @@ async fn r25_r28_what_was_acknowledged_is_there_after_every_failover() {
     client.goes_on().await;
     until_good(&twin, &["lala"]).await;
 
-    // Back and equal again; then away while only a few blocks are written: only those are copied.
+    // Back in sync, then absent while a few blocks are written: only those are copied.
     twin.boot(&kiki()).await;
     until_good(&twin, &["kiki", "lala"]).await;
     client.rest(true).await;
@@ -221,7 +220,7 @@ async fn r25_r28_what_was_acknowledged_is_there_after_every_failover() {
     assert!(client.acknowledged() > 0);
 }
 
-/// A group that is moved closes its volume in order: nothing has to be copied afterwards.
+/// A switchover closes the volume cleanly, so no resync is needed.
 #[tokio::test(start_paused = true)]
 async fn a_move_closes_and_opens_and_copies_nothing() {
     let (twin, client) = served().await;
@@ -238,8 +237,8 @@ async fn a_move_closes_and_opens_and_copies_nothing() {
     twin.assert_one_owner_at_a_time();
 }
 
-/// Only the cable that carries mirror data is cut: writes stand still until the registry has the other
-/// copy as outdated, then go on; the group stays where it is, and the copy comes back.
+/// Only the replication link is cut. Writes pause until the registry marks the other replica outdated. The
+/// group stays, and the replica later resyncs.
 #[tokio::test(start_paused = true)]
 async fn r26_r29_a_cut_mirror_cable_outdates_the_other_copy_before_the_next_answer() {
     let (twin, client) = served().await;
@@ -257,8 +256,8 @@ async fn r26_r29_a_cut_mirror_cable_outdates_the_other_copy_before_the_next_answ
     client.check();
 }
 
-/// A program that leaves a version out: its server is refused by the other one, the group goes on from its
-/// own copy, people are told whom to upgrade, and after that both copies are good again.
+/// An upgrade that skips a version: the peer refuses the connection, the group continues on its own replica,
+/// and an alert names the server to upgrade. After that upgrade both replicas are in sync.
 #[tokio::test(start_paused = true)]
 async fn r28_a_peer_without_a_common_version_is_put_out_and_comes_back_with_its_upgrade() {
     let (twin, client) = served().await;
@@ -292,8 +291,8 @@ async fn r28_a_peer_without_a_common_version_is_put_out_and_comes_back_with_its_
     client.check();
 }
 
-/// C20, T2: the good copy's server dies while the other one's copy is old. The group waits for it, and
-/// says so; an operator's word lets it go on from the old copy all the same.
+/// The server with the in-sync replica dies while the other is outdated. The group waits and reports why; an
+/// operator can force it to use the outdated replica.
 #[tokio::test(start_paused = true)]
 async fn r40_a_group_waits_for_the_server_that_has_the_good_copy() {
     let (twin, client) = served().await;
@@ -307,7 +306,7 @@ async fn r40_a_group_waits_for_the_server_that_has_the_good_copy() {
             && state.presence(&kiki()).is_some_and(|presence| !presence.up)
     })
     .await;
-    // An operator who wants it online does not change that.
+    // A start request does not change that.
     let started = Command::StartGroup { group: "web".into(), on: None };
     let by = Author::Operator("twin".into());
     let _accepted_or_not = twin.node(&lala()).unwrap().propose(by, started, None, Vec::new()).await;
@@ -321,8 +320,8 @@ async fn r40_a_group_waits_for_the_server_that_has_the_good_copy() {
     until_good(&twin, &["kiki", "lala"]).await;
 }
 
-/// The operator's word opens an old copy; the one that was good is shown as diverged when it comes
-/// back, and is copied over only after a second word.
+/// An operator forces an outdated replica open. The formerly in-sync one is reported as diverged on its
+/// return, and is overwritten only after a second command.
 #[tokio::test(start_paused = true)]
 async fn r35_force_opens_an_old_copy_and_the_other_is_overwritten_only_by_a_second_word() {
     let (twin, client) = served().await;
@@ -362,7 +361,8 @@ async fn r35_force_opens_an_old_copy_and_the_other_is_overwritten_only_by_a_seco
     client.check();
 }
 
-/// R27: the owner's own disk fails. It goes on through the peer, and is the copy that is out.
+/// R27: the primary's own disk fails. It continues through the peer, and its own replica is marked out of
+/// sync.
 #[tokio::test(start_paused = true)]
 async fn r27_a_primary_without_its_disk_goes_on_through_the_peer() {
     let (twin, client) = served().await;
@@ -371,13 +371,13 @@ async fn r27_a_primary_without_its_disk_goes_on_through_the_peer() {
     client.goes_on().await;
     client.check();
     assert_eq!(twin.disks().devices(VOLUME), [kiki()]);
-    // While it is open there, nothing can be copied to it.
+    // It cannot be resynced while the volume is open there.
     let mend = || async { twin.node(&kiki()).unwrap().mirrors().mend(&VOLUME.into()).await };
     assert_eq!(mend().await, Err(MirrorError::OpenHere(VOLUME.into())));
     twin.kill_machine(&kiki()).await;
     twin.until_online("web", &[lala()]).await;
     client.check();
-    // It is as failed after a boot, until somebody says that it is in order; then it is copied whole.
+    // It stays failed after a reboot until an operator marks it repaired; then it gets a full resync.
     twin.boot(&kiki()).await;
     let seen = || twin.node(&kiki()).and_then(|node| node.mirrors().view(&VOLUME.into()));
     until("the copy is open again", || seen().is_some_and(|view| view.path.is_some())).await;
@@ -394,7 +394,7 @@ async fn r27_a_primary_without_its_disk_goes_on_through_the_peer() {
     client.check();
 }
 
-/// A server with a copy gets another address while the volume is open: it is called there.
+/// A replica's server changes its address while the volume is open, and is reached at the new one.
 #[tokio::test(start_paused = true)]
 async fn a_copy_is_called_where_its_server_is_now() {
     let (twin, client) = served().await;
@@ -404,7 +404,7 @@ async fn a_copy_is_called_where_its_server_is_now() {
     let before = twin.disks().resynced();
     propose(&twin, &kiki(), Command::SetConfig { config }).await;
     client.goes_on().await;
-    // Its copy was opened anew at the new address, and is in step again.
+    // Its replica was reopened at the new address and is in sync again.
     until("a copy that is in step", || {
         let view = twin.node(&kiki()).and_then(|node| node.mirrors().view(&VOLUME.into()));
         let peers = view.and_then(|view| view.path).map(|path| path.peers).unwrap_or_default();
@@ -438,8 +438,7 @@ async fn a_restarted_mirror_actor_adopts_the_open_volume() {
     client.check();
 }
 
-/// A data path that ends by a fault of its own is opened again, and the node lives on: the resource is
-/// started again, or elsewhere.
+/// A crashed data path is reopened and the node survives; the resource restarts or fails over.
 #[tokio::test(start_paused = true)]
 async fn a_data_path_that_has_ended_is_opened_again() {
     let (twin, client) = served().await;
@@ -463,7 +462,7 @@ async fn a_data_path_that_has_ended_is_opened_again() {
     client.check();
 }
 
-/// A copy whose disk was replaced by an empty one is copied whole, and is no target until then.
+/// A replica on a new, empty disk gets a full resync, and is not a failover target until then.
 #[tokio::test(start_paused = true)]
 async fn r30_a_new_disk_is_copied_whole() {
     let (twin, client) = served().await;
@@ -479,7 +478,7 @@ async fn r30_a_new_disk_is_copied_whole() {
     client.check();
 }
 
-/// Three copies: one dies and two go on, and another dies and one goes on.
+/// Three replicas: the volume survives the loss of one, and then of another.
 #[tokio::test(start_paused = true)]
 async fn three_copies_lose_one_after_the_other() {
     let twin = form(mirrored(5, 3, |_| {})).await;
@@ -505,8 +504,8 @@ async fn three_copies_lose_one_after_the_other() {
     client.check();
 }
 
-/// The owner is cut off from everybody: it writes nothing more once its lease has ended, and nothing of
-/// what it could not commit was acknowledged.
+/// An isolated owner writes nothing after its lease expires, and acknowledges nothing that it could not
+/// commit.
 #[tokio::test(start_paused = true)]
 async fn r31_an_owner_that_is_cut_off_acknowledges_nothing_that_the_next_one_lacks() {
     let (twin, client) = served().await;
@@ -522,7 +521,7 @@ async fn r31_an_owner_that_is_cut_off_acknowledges_nothing_that_the_next_one_lac
     twin.assert_one_owner_at_a_time();
 }
 
-/// A volume that is stopped with its group is closed, and opened again without a copy.
+/// A volume is closed when its group stops, and reopened without a resync.
 #[tokio::test(start_paused = true)]
 async fn a_stopped_group_closes_its_volume() {
     let twin = form(mirrored(2 + 1, 2, |_| {})).await;

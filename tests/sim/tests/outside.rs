@@ -1,5 +1,5 @@
-//! What monitors find outside the servers: it moves a group only to a server that is better off. The real
-//! actors and Raft; machines and cables in memory.
+//! Monitors of external targets move a group only to a server where the check succeeds. Real actors and Raft,
+//! fake machines and links.
 
 use std::time::Duration;
 
@@ -56,7 +56,7 @@ async fn a_router_that_restarts_moves_nothing() {
     }
     all_find(&twin, MonitorState::Error).await;
     looks_on(&twin, "kiki").await;
-    // Whoever is answered first when it is back is no better off by that.
+    // When the target returns, the first server to get a reply is not preferred for that.
     for server in ["lala", "mimi", "kiki"] {
         twin.machine(&server.into()).answers(ROUTERS[0].parse().unwrap(), true);
     }

@@ -1,5 +1,5 @@
-//! The simulator in the gate: the seeds that once failed, that a seed always gives the same run, and
-//! one fixed seed for each kind of run. With `TASUKI_SIM_SECONDS` set, fresh seeds replace those for so many seconds.
+//! The simulator in CI: regression seeds, determinism, and one fixed seed for each kind of run. With
+//! `TASUKI_SIM_SECONDS` set, fresh seeds replace the fixed ones for that many seconds.
 
 #![allow(clippy::unwrap_used)]
 
@@ -23,7 +23,7 @@ fn the_seeds_that_once_failed_pass() {
     assert!(output.status.success(), "{}", text(&output));
 }
 
-/// Forming is part of every run, and fails where a server that joins stops what runs on the first.
+/// Every run forms a cluster, and fails if a join stops a resource on the first server.
 #[test]
 fn sixteen_servers_join_and_nothing_is_stopped() {
     let output = simulate(&["--seed", "1", "--servers", "16", "--seconds", "1"]);

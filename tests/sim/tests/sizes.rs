@@ -1,5 +1,5 @@
-//! Clusters of many servers: 32, or as many as `TASUKI_SERVERS` says. What each step took in the cluster's own
-//! time, and what a server sends when nothing happens, is printed.
+//! Large clusters: 32 servers, or `TASUKI_SERVERS`. Prints the simulated duration of each step, and each
+//! server's idle traffic.
 
 use std::{collections::BTreeSet, env, time::Duration};
 
@@ -11,14 +11,14 @@ use tasuki_core::{
 use tasuki_sim::twin::{self, Sent, Twin};
 use tokio::time::Instant;
 
-/// A cluster is watched for so long while nothing happens.
+/// How long idle traffic is measured.
 const IDLE: Duration = Duration::from_secs(5);
 
 fn size() -> usize {
     env::var("TASUKI_SERVERS").ok().and_then(|text| text.parse().ok()).unwrap_or(32)
 }
 
-/// What a step took: for the table of who asks for one.
+/// Times the steps, for the printed table.
 struct Steps(Instant, std::time::Instant);
 
 impl Steps {
@@ -37,7 +37,7 @@ fn numbers(servers: usize) -> Vec<ServerName> {
     (0..servers).map(twin::name).collect()
 }
 
-/// What a server sends in a second in which nothing happens: the leader, and the one that sends most of the others.
+/// Idle traffic per second: of the leader, and of the busiest other server.
 async fn idle(twin: &Twin, servers: usize) -> [Sent; 2] {
     let leader = twin.leader().unwrap();
     let sent = || numbers(servers).into_iter().map(|server| (twin.sent(&server), server)).collect::<Vec<_>>();
@@ -70,7 +70,7 @@ async fn many_servers_join_are_lost_split_and_restarted_and_nothing_else_stops()
     println!("idle, a second: the leader sends {leader:?}, any other at most {other:?}");
     steps.done("idle");
 
-    // Who runs the group is lost, and then who leads.
+    // Lose the group's owner, then the leader.
     for who in ["the owner", "the leader"] {
         let lost = if who == "the owner" { twin.online("web").unwrap() } else { twin.leader().unwrap() };
         steps = Steps::begin();
@@ -107,7 +107,7 @@ async fn many_servers_join_are_lost_split_and_restarted_and_nothing_else_stops()
     twin.until_whole().await;
     steps.done("healed");
 
-    // One node after another is started anew: what runs goes on.
+    // A rolling restart of the nodes leaves resources running.
     let starts = |twin: &Twin| all.iter().map(|server| twin.machine(server).starts()).sum::<usize>();
     let before = starts(&twin);
     for server in &all {
@@ -157,7 +157,7 @@ fn all_online(state: &State) -> bool {
 
 #[tokio::test(start_paused = true)]
 async fn ten_thousand_resources_are_placed_and_go_elsewhere_when_their_server_is_lost() {
-    // Every server has all of the registry, and all are in this process.
+    // Every server holds the whole registry, and all of them are in this process.
     let servers = env::var_os("TASUKI_SERVERS").map_or(3, |_| size());
     let mut steps = Steps::begin();
     println!("{servers} servers, 10,000 resources");

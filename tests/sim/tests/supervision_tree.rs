@@ -1,6 +1,6 @@
-//! The live supervision tree is the one that is drawn, and the folders of `tasuki-actors` are it.
+//! The live supervision tree matches its diagram and the directory layout of `tasuki-actors`.
 //!
-//! `UPDATE=1 cargo test -p tasuki-sim --test twins supervision_tree` writes the drawing anew.
+//! `UPDATE=1 cargo test -p tasuki-sim --test twins supervision_tree` regenerates the diagram.
 
 use std::{
     collections::BTreeSet,
@@ -12,7 +12,7 @@ use std::{
 use tasuki_core::config::{MirrorDiskConfig, MonitorKind, RecoveryTarget, ResourceConfig, ResourceKind};
 use tasuki_sim::twin::{Twin, config, monitor, servers};
 
-/// What comes and goes with configuration and ownership, and where its code is.
+/// Actors that depend on configuration and ownership, and their source locations.
 const DYNAMIC: [(&str, &str); 8] = [
     ("link ", "sync/link_actor.rs"),
     ("voting file ", "sync/voting_file_actor.rs"),
@@ -24,8 +24,8 @@ const DYNAMIC: [(&str, &str); 8] = [
     ("mirror ", "mirrors/mirror_actor.rs"),
 ];
 
-/// Actors whose file has another name than they: a keeper stands beside the supervisor whose
-/// children it adds and removes. That of the groups does more than that.
+/// Actors whose file is not named after them: a keeper's code is next to the supervisor whose children it
+/// reconciles. The groups' keeper does more than that.
 const ELSEWHERE: [(&str, &str); 7] = [
     ("links", "sync/mod.rs"),
     ("links_keeper", "../keeper.rs"),
@@ -40,7 +40,7 @@ fn golden() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("golden/supervision_tree.txt")
 }
 
-/// Numbers that differ between two runs are not part of the picture.
+/// Removes numbers that differ between runs.
 fn normalise(tree: &str) -> String {
     let mut lines = Vec::new();
     for line in tree.lines() {
@@ -62,7 +62,7 @@ async fn pictures(twin: &Twin) -> String {
     text
 }
 
-// In real time, over threads and disks, as a node has them.
+// Runs in real time, with real threads and disks.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_live_tree_is_the_drawn_one() {
     let mut config = config(3, Duration::from_secs(1));
@@ -79,7 +79,7 @@ async fn the_live_tree_is_the_drawn_one() {
     let expected = fs::read_to_string(golden()).unwrap_or_default();
     let began = Instant::now();
     let mut found = pictures(&twin).await;
-    // Links and agents are added by actors of their own, a moment after the registry says so.
+    // Other actors add links and agents shortly after the registry changes.
     while found != expected && began.elapsed() < Duration::from_secs(5) {
         tokio::time::sleep(Duration::from_millis(20)).await;
         found = pictures(&twin).await;
@@ -91,7 +91,7 @@ async fn the_live_tree_is_the_drawn_one() {
     assert_eq!(found, expected, "{} differs; UPDATE=1 writes it anew", golden().display());
 }
 
-/// Where the code of an actor must be, from its place in the tree.
+/// The expected source file of an actor, from its position in the tree.
 fn file_of(folder: &str, name: &str, has_children: bool) -> String {
     if let Some((_, file)) = DYNAMIC.iter().find(|(start, _)| name.starts_with(start)) {
         return (*file).to_owned();
@@ -126,7 +126,7 @@ fn the_folders_are_the_tree() {
         let (level, name) = (depth(line) / 2, line.trim());
         above.truncate(level);
         let folder: String = above.iter().skip(1).map(|name| format!("{name}/")).collect();
-        // A supervisor without children at this moment still has its folder.
+        // A supervisor that currently has no children still has a directory.
         let is_folder = root.join(format!("{folder}{name}")).is_dir();
         let has_children = is_folder || lines.get(at + 1).is_some_and(|next| depth(next) > depth(line));
         let file = if level == 0 { "mod.rs".to_owned() } else { file_of(&folder, name, has_children) };
@@ -136,7 +136,7 @@ fn the_folders_are_the_tree() {
     }
     let mut files = BTreeSet::new();
     actor_files(&root, "", &mut files);
-    // The tree of a witness that votes is another one (`witness.rs` starts it); its table names them.
+    // A voting witness has its own tree (`witness.rs` starts it); its module's table lists the actors.
     let witness = fs::read_to_string(root.join("witness/mod.rs")).unwrap();
     for file in files {
         if let Some(own) = file.strip_prefix("witness/") {

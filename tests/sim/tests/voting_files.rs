@@ -1,4 +1,5 @@
-//! Voting files beside the networks: evidence, the kill block, and files that fail. Rules R18 and R21.
+//! Voting files as an out-of-band path: liveness evidence, the kill block, and file failures. Rules R18 and
+//! R21.
 
 use std::{path::PathBuf, time::Duration};
 
@@ -54,7 +55,8 @@ async fn r21_a_server_that_only_the_disk_reaches_reads_its_eviction_before_its_l
     let why = why().unwrap();
     println!("stood down {:?} after the cut: {why}", cut.elapsed());
     assert!(why.contains("has evicted this server"), "{why}");
-    // Its other life says over the disk that nothing runs any more: nobody waits for its lease's end.
+    // Its next incarnation reports over the disk that nothing runs, so the takeover need not wait for the
+    // lease.
     twin.kill_node(&victim).await;
     twin.boot(&victim).await;
     twin.until("the victim is gone", |state| state.presence(&victim).is_some_and(|p| !p.up)).await;
@@ -95,7 +97,7 @@ async fn files_that_fail_are_lost_after_the_disk_timeout_and_come_back() {
     assert_eq!(states, [true, true, false]);
     twin.break_file("/shared/a", false);
     event(&mut events, "voting-files-back").await;
-    // A majority of three servers votes: the files are evidence there, and nobody stops for them.
+    // Three servers decide by majority. The files are only evidence, so their failure stops no server.
     for server in ["kiki", "lala", "mimi"] {
         let log = twin.machine(&server.into()).log();
         assert!(log.iter().find_map(stood_down).is_none(), "{server}: {log:?}");

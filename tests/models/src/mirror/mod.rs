@@ -1,5 +1,5 @@
-//! A volume mirrored on two servers, with its registry entry: crashes, cut links, promotions and a
-//! frozen old primary, for one extent or two. Values are the numbers of writes.
+//! A volume mirrored on two servers, with its registry entry, under crashes, link failures, promotions and a
+//! frozen old primary. It has one or two extents, whose values are write numbers.
 
 mod step;
 
@@ -7,43 +7,42 @@ use stateright::{Model, Property};
 
 pub use self::step::Step;
 
-/// A copy's number: 0 or 1. The same as its server's.
+/// A replica's index, 0 or 1, which is also its server's.
 pub type Side = usize;
-/// At most so many extents.
+/// The maximum number of extents.
 pub const EXTENTS: usize = 2;
 
-/// What an extent holds while a resync copies it: some of the old, some of the new.
+/// The content of an extent during its resync: partly old, partly new.
 pub const TORN: u8 = 7;
 
-/// The rules. All of them hold in [`Rules::ALL`].
+/// The safety rules. [`Rules::ALL`] enables all of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rules {
     /// R25: an entry that names an older revision of the volume is refused.
     pub r25_names_the_revision: bool,
-    /// R25: "Outdated" only takes away from the good copies, and never the last one.
+    /// R25: "Outdated" only removes in-sync replicas, and never the last one.
     pub r25_never_empty: bool,
     /// R26: from the proposal of "UpToDate" on, the primary acts as if it were committed.
     pub r26_acts_as_if_committed: bool,
     /// R26: after a proposal it waits for the outcome.
     pub r26_waits_for_the_outcome: bool,
-    /// R27: losing the own disk is losing a copy: committed before the next answer.
+    /// R27: the loss of the local disk is committed before the next acknowledgement.
     pub r27_own_disk_committed: bool,
     /// R27: the side that has the data records what the other lacks.
     pub r27_recorded_by_the_peer: bool,
-    /// R28: opening without the peer commits it out first.
+    /// R28: opening without the peer first commits that the peer is outdated.
     pub r28_peer_out_first: bool,
-    /// R29: an extent is in the activity log before either leg is sent.
+    /// R29: an extent is in the activity log before the write is sent to either replica.
     pub r29_log_first: bool,
     /// R30: a resync copies what either side's maps and logs name.
     pub r30_union: bool,
-    /// R30: a resync's target is out of the good copies before the first block.
+    /// R30: a resync's target is marked out of sync before the first block.
     pub r30_target_out: bool,
     /// R31: a receiver refuses frames of an older epoch.
     pub r31_older_frames: bool,
 }
 
 impl Rules {
-    /// Every rule.
     pub const ALL: Self = Self {
         r25_names_the_revision: true,
         r25_never_empty: true,
@@ -59,7 +58,7 @@ impl Rules {
     };
 }
 
-/// How much happens at most.
+/// Bounds on the state space.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Bounds {
     /// One or two.
@@ -70,11 +69,11 @@ pub struct Bounds {
     pub promotions: u8,
     /// Disks that fail under a primary.
     pub disks: u8,
-    /// An old primary may be frozen, and go on after another one was promoted.
+    /// An old primary may be frozen, and resume after another was promoted.
     pub thaw: bool,
 }
 
-/// One copy.
+/// One replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Copy {
     pub up: bool,
@@ -86,15 +85,15 @@ pub struct Copy {
     pub log: u8,
     /// Extents in its dirty map.
     pub dirty: u8,
-    /// It is the primary, as far as it knows.
+    /// It believes that it is the primary.
     pub active: bool,
-    /// Writes are held back.
+    /// Writes are suspended.
     pub held: bool,
     /// The epoch it knows.
     pub epoch: u8,
 }
 
-/// A write under way.
+/// A write in flight.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Flight {
     pub number: u8,
@@ -104,16 +103,16 @@ pub struct Flight {
     pub remote: bool,
 }
 
-/// An entry that was proposed and not committed yet.
+/// A proposed entry that is not yet committed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Proposal {
-    /// The copies that are good by it.
+    /// The replicas that it lists as in sync.
     pub good: u8,
     pub epoch: u8,
     pub revision: u8,
 }
 
-/// What must never be.
+/// A safety violation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Broken {
     Nothing,
@@ -122,15 +121,15 @@ pub enum Broken {
     SilentDivergence,
 }
 
-/// Everything.
+/// The model's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct World {
     pub copies: [Copy; 2],
-    /// The cable.
+    /// Whether the replication link is up.
     pub link: bool,
     pub connected: bool,
     pub resync: bool,
-    /// Registry: epoch, owner, good copies, revision.
+    /// Registry: epoch, owner, in-sync replicas, revision.
     pub epoch: u8,
     pub owner: u8,
     pub good: u8,
@@ -139,11 +138,11 @@ pub struct World {
     /// A frame that a frozen old primary had begun to send when another one was promoted.
     pub stale: Option<Flight>,
     pub proposals: [Option<Proposal>; 2],
-    /// The last write of each extent that a client was told is done.
+    /// The last acknowledged write of each extent.
     pub acknowledged: [u8; EXTENTS],
-    /// Writes to each extent that a read has not seen, and that must not come back; one bit each.
+    /// Writes to each extent that a read did not see, and that must not reappear; one bit each.
     pub dead: [u8; EXTENTS],
-    /// Writes to each extent that were never answered, because their side crashed.
+    /// Writes to each extent that were never acknowledged, because their side crashed.
     pub pending: [u8; EXTENTS],
     pub next: u8,
     pub crashes: u8,
@@ -151,11 +150,10 @@ pub struct World {
     pub promotions: u8,
     pub disks: u8,
     pub broken: Broken,
-    /// A write was answered with one good copy.
+    /// A write was acknowledged with only one in-sync replica.
     pub alone: bool,
 }
 
-/// The model.
 #[derive(Clone, Copy, Debug)]
 pub struct Mirror {
     pub rules: Rules,
@@ -234,7 +232,7 @@ impl Model for Mirror {
 }
 
 impl World {
-    /// Both good, in step and idle: then they are equal.
+    /// Two idle, in-sync replicas must be equal.
     fn compare(&mut self) {
         let [one, other] = &self.copies;
         let works = |copy: &Copy| copy.up && copy.disk;

@@ -1,21 +1,20 @@
-//! What can happen to a mirrored volume, and what comes of it.
+//! The transitions of the mirror model.
 
 use super::{Broken, Flight, Mirror, Proposal, Side, TORN, World};
 
-/// Something that happens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Step {
     /// A client writes to an extent, through this side.
     Write(Side, usize),
-    /// The own disk has the write under way.
+    /// The write in flight reaches the local disk.
     Local,
-    /// The peer's disk has it.
+    /// It reaches the peer's disk.
     Remote,
-    /// A frame of an old primary that goes on arrives.
+    /// A frame from a resumed old primary arrives.
     Stale,
-    /// Both have it: the client is told.
+    /// Both replicas have the write, and it is acknowledged.
     Answer,
-    /// One has it, and the other is no good copy.
+    /// One replica has it and the other is marked out of sync, so it is acknowledged.
     AnswerAlone,
     Cut,
     Mend,
@@ -25,7 +24,7 @@ pub enum Step {
     ProposeOut(Side),
     /// A proposal is committed, or refused.
     Commit(usize),
-    /// Held writes go on.
+    /// Suspended writes resume.
     GoOn(Side),
     Crash(Side),
     Restart(Side),
@@ -208,7 +207,7 @@ impl Mirror {
         Some(())
     }
 
-    /// "UpToDate" has been proposed, and nobody knows yet what came of it.
+    /// Whether "UpToDate" has been proposed and its outcome is still unknown.
     fn is_unclear(&self, world: &World) -> bool {
         let now = |it: &Proposal| it.epoch == world.epoch && it.revision == world.revision;
         world.proposals.iter().flatten().any(now)
@@ -331,7 +330,7 @@ impl Mirror {
         let it = &mut world.copies[side];
         (it.up, it.active, it.held) = (false, false, false);
         if let Some(flight) = world.flight.filter(|flight| flight.from == side) {
-            // Its client was told nothing: it may be there or not, but not come and go.
+            // The write was not acknowledged: it may be present or absent, but must not flip between the two.
             world.pending[flight.extent] |= bit(usize::from(flight.number));
             world.flight = None;
         }
@@ -384,7 +383,7 @@ impl World {
         Some(())
     }
 
-    /// A read sees the last answered write or a later one, and what it did not see stays unseen.
+    /// A read sees the last acknowledged write or a later one, and writes that it did not see never appear.
     fn read(&mut self, side: Side, extent: usize) -> Option<()> {
         let it = &self.copies[side];
         (it.active && it.disk && usize::from(self.owner) == side).then_some(())?;
@@ -398,7 +397,7 @@ impl World {
             self.broken = Broken::ResurrectedWrite;
             return Some(());
         }
-        // Numbers above what was seen: their bits are above its own.
+        // Later writes have higher bits than the one that was seen.
         let unseen = self.pending[extent] & !((bit(usize::from(seen)) << 1) - 1);
         self.dead[extent] |= unseen;
         self.pending[extent] &= !unseen;

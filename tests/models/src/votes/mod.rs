@@ -1,11 +1,10 @@
-//! Votes and leases together: two servers with a tie-break record, or three servers. Logs, terms and
-//! leases are as in the real thing; time is in ticks, a lease is two of them, and all clocks are one
-//! (budget and margin are nothing). A server can crash, lose its node alone, be cut off, or stand
-//! still and go on. Left out: snapshots, learners, fences, and what a server does besides owning one
-//! group.
+//! Votes and leases together, for two servers with a tie-break record or for three servers. Logs, terms and
+//! leases are as in the product. Time is in ticks, a lease lasts two, and there is no clock drift, guard
+//! budget or margin. A server can crash, lose only its node, be partitioned, or pause and resume. Left out:
+//! snapshots, learners, fencing, and everything but the ownership of one group.
 //!
-//! A server acts as the owner while it runs the group and its own clock is before its lease's end:
-//! one that stood still and goes on within its lease counts.
+//! A server acts as the owner while it runs the group and its lease has not expired by its own clock. That
+//! includes a server that paused and resumed within its lease.
 
 pub mod rules;
 pub mod state;

@@ -1,24 +1,24 @@
-//! The rules, each of which can be taken out, and how far everything goes.
+//! The model's safety rules, each of which can be disabled, and the bounds of its state space.
 
 use super::state::Time;
 
-/// How long a lease lasts. Budget and clock margin are nothing here: all clocks are one.
+/// The lease duration. The guard budget and the clock margin are zero in this model.
 pub const LEASE: Time = 2;
 
-/// The rules. All of them hold in [`Rules::ALL`].
+/// The safety rules. [`Rules::ALL`] enables all of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rules {
     /// R1: a lease ends one lease after the leader sent the round that a quorum answered.
     pub r1_from_the_sending: bool,
-    /// R2: a grant table that is born empty takes every server to hold a full lease.
+    /// R2: a new, empty grant table assumes that every server holds a full lease.
     pub r2_an_empty_table_waits: bool,
-    /// R2a: what a new leader waits for is said by a quorum of its voters, and not by itself alone.
+    /// R2a: a new leader takes its wait from a quorum of its voters, not from itself alone.
     pub r2a_a_quorum_says: bool,
-    /// R2a: who has started since counts as one who has answered then.
+    /// R2a: a voter that restarted counts as having answered at its start.
     pub r2a_a_start_counts: bool,
     /// R2a: a voter records its ack of a quorum check, as it does an answer to Raft.
     pub r2a_an_ack_is_recorded: bool,
-    /// R4: who is judged is granted nothing any more, in the same step.
+    /// R4: declaring a server dead stops its grants in the same step.
     pub r4_judging_withholds: bool,
     /// R4: a grant counts only once what was in the leader's log has been applied.
     pub r4_a_grant_names_the_log: bool,
@@ -28,7 +28,7 @@ pub struct Rules {
     pub r11_an_ack_names_its_check: bool,
     /// R11: a quorum check counts only when a quorum has acked it.
     pub r11_a_quorum_acks: bool,
-    /// R13: an owner only after the old one has released the group.
+    /// R13: a group gets a new owner only after the old one has released it.
     pub r13_released_first: bool,
     /// R14: the record never expires.
     pub r14_never_expires: bool,
@@ -44,9 +44,9 @@ pub struct Rules {
     pub r16_read_after_freeze: bool,
     /// R17: a blank record is a refusal.
     pub r17_blank_refuses: bool,
-    /// A server that comes back holds its tongue until it has read the record or heard its owner.
+    /// A returning server starts no election until it has read the record or heard from its owner.
     pub hold: bool,
-    /// R38: the clock of a lease counts a pause.
+    /// R38: the lease clock keeps counting during a pause.
     pub r38_pauses_count: bool,
 }
 
@@ -75,7 +75,7 @@ impl Rules {
     };
 }
 
-/// How much happens at most.
+/// Bounds on the state space.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Bounds {
     /// Two, with a tie-break record, or three.
@@ -86,19 +86,19 @@ pub struct Bounds {
     pub crashes: u8,
     pub cuts: u8,
     pub pauses: u8,
-    /// Times that the record is lost (or expires, where it does).
+    /// How often the record is lost (or expires, if it can).
     pub losses: u8,
     /// Clients' writes.
     pub writes: u8,
     /// Restarts of the node alone count as crashes; changes of voters are tried.
     pub changes: bool,
-    /// Answers to the log get lost.
+    /// Replies to log replication can be lost.
     pub lost_answers: bool,
-    /// Servers ask for votes in vain.
+    /// Elections can fail.
     pub vain_elections: bool,
     /// Groups are moved by an operator.
     pub moves: bool,
-    /// A new leader asks its voters when they have answered another one last (R2a).
+    /// A new leader asks its voters when they last answered another leader (R2a).
     pub asks: bool,
     /// Leaders confirm themselves by quorum checks instead of Raft's rounds (R11). To keep the states few, they
     /// grant leases only to themselves then: the group's owner is always a present or former leader.

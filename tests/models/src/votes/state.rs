@@ -1,5 +1,5 @@
-//! What is there: servers with a log, a vote and a lease; cables; the tie-break record. Everything is
-//! small and of one size, so that millions of states can be kept.
+//! The model's state: servers with a log, a vote and a lease; links; the tie-break record. All types are
+//! small and of fixed size, so that millions of states fit in memory.
 
 /// A server's number, from 0.
 pub type Id = usize;
@@ -8,11 +8,11 @@ pub type Set = u8;
 /// A time, in ticks.
 pub type Time = i8;
 
-/// At most so many servers.
+/// The maximum number of servers.
 pub const MOST: usize = 3;
 /// The longest log.
 pub const LOG: usize = 6;
-/// Before every time: nothing was ever sent, confirmed or granted.
+/// Earlier than any time: nothing was ever sent, confirmed or granted.
 pub const NEVER: Time = -9;
 
 pub fn bit(server: Id) -> Set {
@@ -26,22 +26,21 @@ pub struct Entry {
     pub what: What,
 }
 
-/// What an entry says.
+/// The content of an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum What {
-    /// Nothing here.
+    /// An unused slot.
     Nothing,
-    /// These vote; while a change is under way, a quorum of `old` is needed too.
+    /// The voters. During a joint configuration, a quorum of `old` is needed too.
     Voters { old: Set, new: Set },
     /// A leader's first entry.
     Begin,
     /// A client's write.
     Write,
-    /// The group belongs to `to`: its owner was judged lost, or released it.
+    /// Assigns the group to `to`, after its owner was declared dead or released it.
     Owner { to: u8 },
 }
 
-/// A log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Log {
     entries: [Entry; LOG],
@@ -68,12 +67,12 @@ impl Log {
         usize::from(self.length) == LOG
     }
 
-    /// Who is more up to date: the term of the last entry, then the length.
+    /// Raft's up-to-date order: the term of the last entry, then the length.
     pub fn last(&self) -> (u8, u8) {
         (self.entries().last().map_or(0, |entry| entry.term), self.length)
     }
 
-    /// The voters by the last entry that names them, committed or not, and up to which length that is.
+    /// The voters of the last membership entry, committed or not, and the log length at that entry.
     pub fn voters(&self) -> (Set, Set, u8) {
         let named = self.entries().iter().enumerate().rev().find_map(|(at, entry)| match entry.what {
             What::Voters { old, new } => Some((old, new, at as u8 + 1)),
@@ -82,7 +81,7 @@ impl Log {
         named.unwrap_or((0, 0, 0))
     }
 
-    /// Who owns the group after the first `applied` entries; the first server before.
+    /// The group's owner after the first `applied` entries; initially the first server.
     pub fn owner(&self, applied: u8) -> Id {
         let entries = &self.entries()[..usize::from(applied.min(self.length))];
         let owner = entries.iter().rev().find_map(|entry| match entry.what {
@@ -99,7 +98,7 @@ pub fn is_quorum(log: &Log, answered: Set) -> bool {
     new != 0 && most(old) && most(new)
 }
 
-/// How far a claim of the tie-break has come (R16).
+/// The progress of a tie-break claim (R16).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Claim {
     Nothing,
@@ -107,7 +106,7 @@ pub enum Claim {
     Swapped {
         end: u8,
     },
-    /// Its term is raised: from here it acknowledges nothing of an older leader.
+    /// Its term is raised, so it acknowledges nothing from an older leader.
     Frozen,
 }
 
@@ -115,31 +114,31 @@ pub enum Claim {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Server {
     pub up: bool,
-    /// Stands still: frozen from outside.
+    /// Paused from outside.
     pub paused: bool,
-    /// What its clock is behind, where a pause stops it.
+    /// How far its clock lags, if a pause stops it.
     pub behind: Time,
     pub term: u8,
-    /// When the youngest round was sent that it has answered.
+    /// The send time of the latest round that it answered.
     pub heard: Time,
-    /// The same of leaders of terms before its own.
+    /// The same for leaders of earlier terms.
     pub older: Time,
     pub leads: bool,
     pub log: Log,
-    /// What it knows to be committed, and has applied.
+    /// The length of its committed and applied log.
     pub applied: u8,
     /// On the leader: how much of its log each server is known to have.
     pub known: [u8; MOST],
     pub claim: Claim,
-    /// Something of the group runs here.
+    /// It runs a resource of the group.
     pub runs: bool,
     /// It has released the group and starts nothing under that ownership.
     pub released: bool,
-    /// The end of its lease, by its own clock, as the guard has it.
+    /// Its lease expiry by its own clock, as the guard has it.
     pub lease: Time,
-    /// A grant under way to it: the lease's end, and what it must have applied.
+    /// A grant in flight to it: the lease expiry, and the log length that it must have applied.
     pub grant: Option<(Time, u8)>,
-    /// On the leader: when the round under way was sent.
+    /// On the leader: when the open round was sent.
     pub round: Time,
     /// On the leader: when the open quorum check was sent.
     pub check: Time,
@@ -149,9 +148,9 @@ pub struct Server {
     pub confirmed: Time,
     /// On the leader: when each other server's lease has certainly ended.
     pub until: [Time; MOST],
-    /// On the leader: whom it has granted a lease.
+    /// On the leader: the servers that it has granted a lease.
     pub granted: Set,
-    /// On the leader: whom it has judged lost.
+    /// On the leader: the servers that it has declared dead.
     pub judged: Set,
 }
 
@@ -159,21 +158,21 @@ pub struct Server {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Record {
     pub number: u8,
-    /// Who may go on alone; nobody: the majority decides.
+    /// The servers that may continue alone. If empty, the majority decides.
     pub owners: Set,
     /// It was lost, and a new one is empty.
     pub blank: bool,
 }
 
-/// Everything.
+/// The model's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct World {
     pub now: Time,
     pub servers: [Server; MOST],
-    /// Cables that are cut, by the sum of the numbers of their ends.
+    /// The links that are cut, indexed by the sum of their ends' numbers.
     pub cut: u8,
     pub record: Record,
-    /// What was ever committed.
+    /// Every entry that was ever committed.
     pub committed: Log,
     /// Faults so far.
     pub crashes: u8,
@@ -191,7 +190,7 @@ impl World {
         self.now - self.servers[server].behind
     }
 
-    /// Whether it does what an owner does, at this moment.
+    /// Whether the server currently acts as the owner.
     pub fn acts(&self, server: Id) -> bool {
         let it = &self.servers[server];
         it.up && !it.paused && it.runs && self.clock(server) < it.lease
@@ -201,12 +200,12 @@ impl World {
         self.servers[server].up && !self.servers[server].paused
     }
 
-    /// Whether what one says reaches the other, and is answered.
+    /// Whether a message and its reply pass between two servers.
     pub fn reach(&self, one: Id, other: Id) -> bool {
         one == other || (self.moves(one) && self.moves(other) && self.cut & cable(one, other) == 0)
     }
 
-    /// Looks how far the leader's log is committed.
+    /// Advances the leader's commit index.
     pub fn commit(&mut self, leader: Id) {
         let it = self.servers[leader];
         for length in it.applied + 1..=it.log.length {
@@ -220,7 +219,7 @@ impl World {
         }
     }
 
-    /// A server learns that so much of its log is committed.
+    /// A server learns that its log is committed up to `length`.
     pub fn apply(&mut self, server: Id, length: u8) {
         let clock = self.clock(server);
         let it = &mut self.servers[server];
@@ -248,7 +247,7 @@ impl World {
         }
     }
 
-    /// What only memory holds is gone.
+    /// Drops the server's volatile state.
     pub fn forget(&mut self, server: Id) {
         let it = &mut self.servers[server];
         it.follow();
@@ -257,7 +256,7 @@ impl World {
         it.grant = None;
     }
 
-    /// A grant arrives: it counts if so much has been applied.
+    /// A grant arrives. It counts only if `must` entries have been applied.
     pub fn hold(&mut self, server: Id, end: Time, must: u8) {
         let clock = self.clock(server);
         let it = &mut self.servers[server];
@@ -269,7 +268,7 @@ impl World {
 }
 
 impl Server {
-    /// It leads no more, or never did: what only a leader knows is gone.
+    /// Becomes a follower and drops the leader's state.
     pub fn follow(&mut self) {
         self.leads = false;
         self.known = [0; MOST];
@@ -278,21 +277,21 @@ impl Server {
         (self.check, self.acks) = (NEVER, 0);
     }
 
-    /// It is in a newer term: nothing is answered any more of what is older.
+    /// Enters a newer term, after which older terms get no replies.
     pub fn enter(&mut self, term: u8) {
         if term > self.term {
             (self.term, self.older) = (term, self.heard);
         }
     }
 
-    /// The owner starts what it owns as soon as it holds a lease.
+    /// The owner starts its group as soon as it holds a lease.
     fn start(&mut self, me: Id, clock: Time) {
         let owns = self.applied > 0 && self.log.owner(self.applied) == me;
         self.runs |= owns && !self.released && clock < self.lease;
     }
 }
 
-/// The cable between two servers.
+/// The link between two servers.
 pub fn cable(one: Id, other: Id) -> u8 {
     1 << (one + other)
 }

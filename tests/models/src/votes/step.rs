@@ -1,4 +1,4 @@
-//! What can happen, and what comes of it.
+//! The transitions of the votes-and-leases model.
 
 mod leases;
 mod quorum_checks;
@@ -10,37 +10,36 @@ use super::{
     state::{Claim, Entry, Id, Log, MOST, NEVER, Record, Server, Set, What, World, bit, cable, is_quorum},
 };
 
-/// Something that happens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Step {
     Tick,
-    /// The machine loses its power; what it wrote is kept.
+    /// The machine loses power; its durable state survives.
     Crash(Id),
     Restart(Id),
-    /// The node alone is killed and starts again; what runs, runs on under the guard's lease.
+    /// Only the node is killed and restarted; resources keep running under the guard's lease.
     NodeRestart(Id),
     Cut(Id, Id),
     Heal,
     Pause(Id),
     Thaw(Id),
-    /// A server asks for votes; `false`: it gets none that count, but its term is known.
+    /// A server starts an election. `false`: it loses, but its term spreads.
     Elect(Id, bool),
     /// A leader sends its log; `false`: the answer is lost.
     Send(Id, Id, bool),
     Write(Id),
-    /// A leader proposes other voters, or ends the change under way.
+    /// A leader proposes new voters, or completes the change in progress.
     Change(Id, Set),
-    /// A leader that is alone sets the record to these.
+    /// A sole leader sets the record's owners.
     Align(Id, Set),
-    /// The record is swapped to this server alone; `false`: it died before it knew.
+    /// The record is swapped to this server alone. `false`: the server dies before it learns the result.
     Claim(Id, bool),
     Freeze(Id),
     Forge(Id),
     /// The record is lost.
     Lose,
-    /// A leader asks the others whether they still follow.
+    /// A leader starts a round to confirm its leadership.
     Round(Id),
-    /// A quorum answers the round under way.
+    /// A quorum answers the open round.
     Answered(Id),
     /// A leader sends a quorum check, which bypasses Raft. It replaces the open one.
     Check(Id),
@@ -48,19 +47,18 @@ pub enum Step {
     Ack(Id, Id),
     /// A leader counts the acks, however long ago they were sent.
     Checked(Id),
-    /// A leader asks another server, or only itself, when it has answered a leader before it last (R2a).
+    /// A leader asks a server, possibly itself, when it last answered an earlier leader (R2a).
     Ask(Id, Id),
-    /// A server asks, and a leader grants it a lease at once; the answer to another one is under way.
+    /// A leader grants a requested lease at once. A grant to another server is then in flight.
     Grant(Id, Id),
-    /// The grant under way arrives.
+    /// The grant in flight arrives.
     Granted(Id),
-    /// A leader judges the group's owner lost.
+    /// A leader declares the group's owner dead.
     Judge(Id),
     /// A leader moves the group to itself, for an operator.
     Move(Id),
 }
 
-/// The model.
 #[derive(Clone, Copy, Debug)]
 pub struct Votes {
     pub rules: Rules,
@@ -89,8 +87,8 @@ impl Votes {
             && uniform_or_sole
     }
 
-    /// Whether it may ask for votes (the hold). Two servers only: it has read the record, or heard
-    /// its owner.
+    /// Whether the server may start an election. With two servers it must first have read the record or heard
+    /// from its owner.
     fn may_elect(&self, world: &World, server: Id) -> bool {
         let it = &world.servers[server];
         let (old, new, _) = it.log.voters();
@@ -346,7 +344,7 @@ impl Model for Votes {
                 it.enter(it.term + u8::from(freezes));
                 it.claim = match (self.rules.r16_read_after_freeze, it.claim) {
                     (false, Claim::Swapped { end }) => {
-                        // What came since is cut off.
+                        // Later entries are truncated.
                         let kept: Vec<Entry> =
                             it.log.entries()[..usize::from(end.min(it.log.length))].to_vec();
                         it.log = Log::of(&kept);
@@ -359,7 +357,7 @@ impl Model for Votes {
             Step::Forge(server) => self.forge(&mut world, server),
             Step::Lose => {
                 world.losses += 1;
-                // An expiring record is one that everybody may take again.
+                // Once the record has expired, any server may claim it.
                 world.record = match self.rules.r14_never_expires {
                     true => Record { owners: 0, blank: true, ..world.record },
                     false => Record { owners: self.all(), ..world.record },
@@ -413,7 +411,7 @@ impl Model for Votes {
 }
 
 impl Votes {
-    /// What only memory holds is gone: also when it has answered whom.
+    /// Drops volatile state, including when the server answered which leader.
     fn forget(&self, world: &mut World, server: Id) {
         world.forget(server);
         if self.bounds.asks {
@@ -422,7 +420,7 @@ impl Votes {
         }
     }
 
-    /// What ends a lease: looked at whenever its server moves.
+    /// Enforces lease expiry; runs whenever the server takes a step.
     fn guard(&self, world: &mut World, server: Id) {
         if world.moves(server) && world.clock(server) >= world.servers[server].lease {
             world.servers[server].runs = false;
@@ -502,7 +500,7 @@ impl Votes {
             deposed.follow();
             return Some(());
         }
-        // What it has applied would be overwritten.
+        // Applied entries would be overwritten.
         let applied = usize::from(it.applied);
         let kept = from.log.entries().get(..applied).is_some_and(|kept| kept == &it.log.entries()[..applied]);
         if !kept {
@@ -512,7 +510,7 @@ impl Votes {
         it.enter(from.term);
         it.log = from.log;
         it.follow();
-        // What a claim had begun with is no longer there.
+        // The entries that a claim started from are gone.
         let committed = from.applied;
         world.apply(other, committed);
         if answered {
@@ -525,7 +523,7 @@ impl Votes {
     fn change(&self, world: &mut World, leader: Id, next: Set) -> Option<()> {
         let (old, new, _) = world.servers[leader].log.voters();
         let record = world.record;
-        // In every quorum before, meanwhile and after.
+        // Servers that are in every quorum before, during and after the change.
         let always = match (old, new) {
             (0, now) => now & next,
             _ => old & new,
@@ -539,7 +537,8 @@ impl Votes {
         Some(())
     }
 
-    /// R15: narrowing is always right for a leader that is one; widening only to who is in every quorum.
+    /// R15: a genuine leader may always narrow the record, but may widen it only to servers that are in every
+    /// quorum.
     fn align(&self, world: &mut World, leader: Id, owners: Set) -> Option<()> {
         let it = &world.servers[leader];
         let (old, new, at) = it.log.voters();

@@ -1,4 +1,4 @@
-//! Who boots alone, or with a record that is not what it was.
+//! A server boots alone, or finds a changed tie-break record.
 
 use tasuki_core::{config::TieBreak, ids::RaftId, membership::tie_break::Mode};
 use tasuki_sim::twin::{Twin, until};
@@ -7,7 +7,7 @@ use super::{
     DETECT, kiki, lala, nobody_goes_on, propose, token, two, two_that_wait_at_a_boot, until_voters, witness,
 };
 
-/// Lala, which has booted, claims, and runs what there is; kiki boots after it, and both vote.
+/// Lala, just booted, claims the tie-break and runs the groups. Kiki boots later, and both vote.
 async fn lala_goes_on_and_kiki_returns(twin: &Twin) {
     until_voters(twin, &["lala"], true).await;
     twin.until_online("web", &[lala()]).await;
@@ -27,7 +27,7 @@ async fn r16_a_crash_after_the_swap_leaves_an_owner_that_claims_again() {
     .await;
     twin.kill_machine(&lala()).await;
     twin.register().heal();
-    // The one whom the record does not name waits, also when it boots first.
+    // The server that the record does not name waits, even if it boots first.
     twin.boot(&kiki()).await;
     nobody_goes_on(&twin, &kiki()).await;
     twin.kill_machine(&kiki()).await;
@@ -39,7 +39,7 @@ async fn r16_a_crash_after_the_swap_leaves_an_owner_that_claims_again() {
     twin.assert_one_owner_at_a_time();
 }
 
-/// As when its lease ended in the middle of its claim, and its node was started again.
+/// As when its lease expired during its claim and its node was restarted.
 #[tokio::test(start_paused = true)]
 async fn r16_one_whom_the_record_names_claims_again_without_giving_the_other_time_to_boot() {
     let twin = two_that_wait_at_a_boot(witness()).await;

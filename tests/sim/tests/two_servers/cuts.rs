@@ -1,4 +1,4 @@
-//! The two lose each other, and both live.
+//! The two servers are partitioned, and both stay alive.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use tasuki_sim::twin::{Twin, until};
 
 use super::{DETECT, kiki, lala, propose, token, two, until_voters, voters, witness, writers::Writers};
 
-/// The only voter among the two, as it says itself.
+/// The servers that consider themselves the only voter.
 fn sole(twin: &Twin) -> Vec<ServerName> {
     let alone = |server: &ServerName| voters(twin, server) == BTreeSet::from([server.clone()]);
     [kiki(), lala()].into_iter().filter(alone).collect()
@@ -30,7 +30,7 @@ async fn r14_cut_in_two_exactly_one_goes_on() {
         assert!(cut_off.propose(by(), token("lonely"), None, Vec::new()).await.is_err());
         writers.find_all(&twin, &winner).await;
         twin.heal();
-        // Its guard stopped what ran there; the node went on. It listens, and takes what it lacks.
+        // Its guard stopped its resources, but the node kept running and catches up.
         let state = twin.read(&winner).await;
         until("the cut off one has what was written", || cut_off.state().revision >= state.revision).await;
         assert!(!cut_off.state().tokens.contains_key("lonely"), "of the cut off one nothing survives");

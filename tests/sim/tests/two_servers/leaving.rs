@@ -1,4 +1,4 @@
-//! One of two leaves in order, both do, or three become two.
+//! Clean shutdown of one or both servers, and shrinking from three servers to two.
 
 use std::collections::BTreeSet;
 

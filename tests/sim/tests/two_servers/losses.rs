@@ -1,4 +1,4 @@
-//! One of two dies: the other goes on alone, or nobody does, as the tie-break says.
+//! One of two servers dies. The tie-break decides whether the other continues alone.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use super::{has_record, kiki, lala, nobody_goes_on, two, until_voters, voters, witness, writers::Writers};
 
-/// One dies, the other takes over, the dead one returns and votes again; then the other way round.
+/// One dies, the other takes over, and the first returns and votes again. Then the roles are swapped.
 async fn each_dies_in_turn(tie_break: TieBreak) {
     let has_record = has_record(&tie_break);
     let twin = two(tie_break).await;

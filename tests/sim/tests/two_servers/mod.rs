@@ -1,5 +1,5 @@
-//! Two servers and their tie-break over the real actors and Raft, with machines, cables, the
-//! record and the fencing devices in memory. Rules R14 to R22 and R40. Here is what all of the tests use.
+//! Two servers and their tie-break over the real actors and Raft, with fake machines, links, record and
+//! fencing devices. Rules R14 to R22 and R40. This file has the shared helpers.
 
 mod boots;
 mod cuts;
@@ -75,7 +75,7 @@ fn set(names: &[&str]) -> BTreeSet<ServerName> {
     names.iter().map(|name| ServerName::from(*name)).collect()
 }
 
-/// Until these vote, as every one of them sees it, and the record, where there is one, says so.
+/// Waits until each of these servers, and the record if there is one, lists them as the voters.
 async fn until_voters(twin: &Twin, names: &[&str], has_record: bool) {
     let wanted = set(names);
     until(&format!("{names:?} vote"), || {
@@ -92,7 +92,7 @@ async fn until_voters(twin: &Twin, names: &[&str], has_record: bool) {
     .await;
 }
 
-/// `RUST_LOG` shows what the actors say.
+/// Enables the actors' logs through `RUST_LOG`.
 fn listen() {
     let filter = tracing_subscriber::EnvFilter::from_default_env();
     let _ = tracing_subscriber::fmt().with_env_filter(filter).with_test_writer().try_init();
@@ -102,7 +102,7 @@ async fn two(tie_break: TieBreak) -> Twin {
     two_of(with(2, tie_break)).await
 }
 
-/// Two that would wait for each other longer than any test does, when both boot.
+/// Two servers whose wait for each other at boot outlasts any test.
 async fn two_that_wait_at_a_boot(tie_break: TieBreak) -> Twin {
     let mut config = with(2, tie_break);
     config.settings.startup_wait = Duration::from_secs(3600);
@@ -116,9 +116,9 @@ async fn two_of(config: ClusterConfig) -> Twin {
     twin.until_whole().await;
     twin.until_online("web", &servers(&["kiki"])).await;
     until_voters(&twin, &["kiki", "lala"], has_record).await;
-    // R19: what has no memory breaks a tie only once entries went to and fro under these two.
+    // R19: a stateless tie-break counts only after these two voters have replicated entries.
     propose(&twin, &lala(), token("to and fro")).await;
-    // The follower knows it too, and what was committed of the record.
+    // Wait until the follower has applied that, and the committed state of the record.
     let applied = |server: &ServerName| twin.node(server).map(|node| node.status().raft.applied);
     let noted = |server: &ServerName| {
         let note = twin.node(server).and_then(|node| node.state().tie_break.clone());
@@ -144,7 +144,7 @@ fn token(id: &str) -> Command {
     Command::IssueToken { id, digest, server: None, expires: WallTime(u64::MAX) }
 }
 
-/// Nobody goes on for longer than any claim would take.
+/// Asserts that neither server continues alone, for longer than any claim takes.
 async fn nobody_goes_on(twin: &Twin, at: &ServerName) {
     until("it has read its log", || !twin.node(at).unwrap().status().raft.voters.is_empty()).await;
     let before = twin.node(at).unwrap().status().raft;

@@ -1,4 +1,4 @@
-//! Who writes meanwhile.
+//! Background registry writers for the two-node tests.
 
 use std::{
     collections::BTreeSet,
@@ -41,7 +41,7 @@ impl Writers {
         self.acknowledged.lock().unwrap().len()
     }
 
-    /// Ends, and finds everything that was acknowledged.
+    /// Stops writing, and asserts that every acknowledged write is present.
     pub async fn find_all(self, twin: &Twin, at: &ServerName) {
         for task in &self.tasks {
             task.abort();

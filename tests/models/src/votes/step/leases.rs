@@ -1,4 +1,4 @@
-//! Rounds, and the leases that are granted by them.
+//! Rounds, and the leases granted from them.
 
 use super::{
     super::{
@@ -9,7 +9,7 @@ use super::{
 };
 
 impl Votes {
-    /// The leader that grants: each server that believes to be one.
+    /// Any server that believes it is the leader may grant.
     pub(super) fn has_confirmed(&self, world: &World, leader: Id) -> bool {
         let confirmed = world.servers[leader].confirmed;
         match self.rules.r1_from_the_sending {
@@ -18,7 +18,7 @@ impl Votes {
         }
     }
 
-    /// When the lease ends that a leader grants now to a request sent then.
+    /// The expiry of a lease that a leader grants now, for a request sent at `asked`.
     pub(super) fn end_of_grant(&self, world: &World, leader: Id, asked: i8) -> i8 {
         match self.rules.r1_from_the_sending {
             true => asked + LEASE - (world.clock(leader) - world.servers[leader].confirmed),
@@ -56,8 +56,8 @@ impl Votes {
         Some(())
     }
 
-    /// R2a: every lease of a leader before this one ends one lease after a round that a quorum has answered,
-    /// and one of these servers was in it.
+    /// R2a: every lease from an earlier leader expires one lease after a round that a quorum answered, and
+    /// one of these servers was in that quorum.
     pub(super) fn ask(&self, world: &mut World, leader: Id, other: Id) -> Option<()> {
         let (it, asked) = (world.servers[leader], world.servers[other]);
         let answers = bit(leader) | bit(other);
@@ -77,7 +77,7 @@ impl Votes {
 
     pub(super) fn grant(&self, world: &mut World, leader: Id, to: Id) -> Option<()> {
         let asked = world.clock(to);
-        // R3, and whom it has judged.
+        // R3, and the servers that it has declared dead.
         let it = &world.servers[leader];
         if !self.has_confirmed(world, leader)
             || !self.has_committed_in_term(it)
