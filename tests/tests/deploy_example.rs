@@ -19,7 +19,9 @@ use tasuki_tests::{
 };
 
 static PAGE: LazyLock<String> = LazyLock::new(|| {
-    fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/example-postgres.md")).unwrap()
+    let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs");
+    let read = |page: &str| fs::read_to_string(docs.join(page)).unwrap();
+    read("example-postgres.md") + &read("operate-postgres.md")
 });
 
 /// What the page installs: there is no network to fetch it from, so that it is there already.
@@ -321,7 +323,7 @@ fn whoever_types_what_the_page_says_has_a_database_that_outlives_its_server() {
     stage.operated_as_ever();
 
     // A minor release; the group is on lala then. And a new major one, in whose place is the one that there is.
-    for mut typed in section("## What an administrator does besides") {
+    for mut typed in section("## Upgrade PostgreSQL") {
         typed.lines = typed.lines.replace("/postgresql/17/", "/postgresql/15/");
         stage.typed(&typed, "");
     }

@@ -56,7 +56,13 @@ fn examples(page: &str) -> String {
 
 #[test]
 fn the_examples_about_resources_make_one_configuration() {
-    let examples = examples(include_str!("../../../docs/resources.md"));
+    let examples = examples(concat!(
+        include_str!("../../../docs/resources.md"),
+        include_str!("../../../docs/ocf.md"),
+        include_str!("../../../docs/addresses.md"),
+        include_str!("../../../docs/placement.md"),
+        include_str!("../../../docs/monitors.md"),
+    ));
     assert!(examples.contains("[[pool]]") && examples.contains("[[monitor]]"), "{examples}");
     let file = format!("{BEGINNING}\n{examples}");
     let loaded = tasuki_config::parse(&file, "resources.toml").unwrap_or_else(|errors| panic!("{errors}"));
@@ -87,7 +93,10 @@ fn the_example_about_mirrored_disks_is_one() {
 
 #[test]
 fn the_examples_for_who_comes_from_elsewhere_make_one_configuration() {
-    let examples = examples(include_str!("../../../docs/coming-from.md"));
+    let examples = examples(concat!(
+        include_str!("../../../docs/coming-from.md"),
+        include_str!("../../../docs/from-pacemaker.md"),
+    ));
     let fenced = BEGINNING.replace("[[server]]\n", "[[server]]\nfence = \"pdu\"\n");
     let file = format!("{fenced}\n{examples}");
     let loaded = tasuki_config::parse(&file, "coming-from.md").unwrap_or_else(|errors| panic!("{errors}"));
