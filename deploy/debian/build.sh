@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# Makes the Debian package from a program that was built already:
+# Builds the Debian package from existing binaries:
 #
 #   deploy/debian/build.sh [--program FILE] [--version VERSION] [--to FOLDER] [--fast]
 #
-# FILE is target/dist/tasuki if not given, with tasuki-guard beside it; VERSION the program's own, FOLDER
-# target/debian. --fast: the package is for a test, and is barely compressed. DEBFULLNAME and DEBEMAIL say who
-# makes it. Prints where the package is. Needs dpkg-deb, and objdump and strip of binutils.
+# Defaults: FILE is target/dist/tasuki, with tasuki-guard beside it; VERSION is the program's; FOLDER is
+# target/debian. --fast uses minimal compression, for tests. DEBFULLNAME and DEBEMAIL name the maintainer.
+# Prints the package's path. Needs dpkg-deb, objdump and strip.
 set -euo pipefail
 here="$(cd "$(dirname "$0")" && pwd)"
 root="$(cd "$here/../.." && pwd)"
@@ -34,7 +34,7 @@ chmod 755 "$tree"
 put() { install -D -m "$1" "$2" "$tree$3"; }
 
 put 755 "$program" /usr/bin/tasuki
-# What `tasuki guard` turns into; nobody types it.
+# Executed by `tasuki guard`, not by users.
 put 755 "$guard" /usr/lib/tasuki/tasuki-guard
 strip --strip-unneeded "$tree/usr/bin/tasuki" "$tree/usr/lib/tasuki/tasuki-guard"
 for unit in tasuki tasuki-witness; do
@@ -45,7 +45,7 @@ put 644 "$here/tmpfiles" /usr/lib/tmpfiles.d/tasuki.conf
 put 644 "$here/default" /etc/default/tasuki
 put 644 "$here/needrestart" /etc/needrestart/conf.d/tasuki.conf
 
-# Words that the program says itself.
+# Files that the program generates.
 "$program" manual --to "$tree/usr/share/man/man8"
 gzip -9n "$tree"/usr/share/man/man8/*.8
 completion() {
@@ -56,7 +56,7 @@ completion bash /usr/share/bash-completion/completions/tasuki
 completion zsh /usr/share/zsh/vendor-completions/_tasuki
 completion fish /usr/share/fish/vendor_completions.d/tasuki.fish
 
-# In no folder of the usual PATH: they must not stand before the commands of another cluster that is still there.
+# Outside the usual PATH, so that they do not shadow the commands of another installed cluster manager.
 PATH=/nonexistent "$program" faces install "$tree/usr/lib/tasuki/faces" --program /usr/bin/tasuki >/dev/null
 
 doc=/usr/share/doc/tasuki
@@ -73,7 +73,7 @@ for file in "$root"/deploy/samples/*; do put 644 "$file" "$doc/examples/$(basena
 (cd "$root/deploy" && find scripts -type f) | while read -r file; do
     put 755 "$root/deploy/$file" "$doc/examples/$file"
 done
-# Debian's rules for what lies about: 755 and 644, whatever the umask was.
+# Debian's standard permissions, whatever the umask.
 find "$tree" -type d -exec chmod 755 {} +
 find "$tree/usr/share/man" "$tree/usr/share/bash-completion" "$tree/usr/share/zsh" "$tree/usr/share/fish" \
     "$tree$doc/changelog.gz" -type f -exec chmod 644 {} +

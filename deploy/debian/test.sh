@@ -1,9 +1,9 @@
 #!/bin/bash
-# Installs, upgrades, removes and purges the package in a clean Debian, and looks at what each does:
+# Checks installation, upgrade, removal and purge of the package in a clean Debian:
 #
 #   test.sh OLDER.deb NEWER.deb
 #
-# To be run as root in a container that is thrown away.
+# Run it as root in a disposable container.
 set -euo pipefail
 older="$1" newer="$2"
 
@@ -12,7 +12,7 @@ ok() { echo "ok: $*"; }
 mode() { stat -c '%a %U %G' "$1"; }
 is() { [ "$2" = "$3" ] || failed "$1: $2, and not $3"; }
 
-# Only listens: dpkg's scripts call it where systemd runs.
+# A fake systemctl that records the calls of the maintainer scripts.
 calls=/tmp/systemctl.calls
 pretend_that_systemd_runs() {
     mkdir -p /run/systemd/system

@@ -4,7 +4,7 @@ runs where it should.
 
     move_group.py ADDRESS:PORT FOLDER GROUP SERVER
 
-FOLDER is what `tasuki cluster certificate` made. See README.md beside this file."""
+FOLDER is the output of `tasuki cluster certificate`. See README.md beside this file."""
 
 import pathlib
 import sys
@@ -54,7 +54,7 @@ def move(channel, group, to):
     status = cluster_pb2_grpc.ClusterStub(channel).Status(cluster_pb2.ClusterStatusRequest(), timeout=10)
     show(status)
 
-    # Watched from a revision that was read before the move: nothing between the two can be missed.
+    # Watch from a revision read before the move, so that no change is missed.
     watch = registry_pb2.WatchRegistryRequest(after=status.revision, prefix=f"groups/{group}")
     changes = registry_pb2_grpc.RegistryStub(channel).Watch(watch)
 
@@ -62,7 +62,7 @@ def move(channel, group, to):
     accepted = groups.Move(group_pb2.MoveGroupRequest(group=group, to=to), timeout=10)
     print(f"accepted as revision {accepted.revision}")
 
-    # Accepted is not done: each change is a reason to look, and only the look counts.
+    # The move is asynchronous: read the status again after each change.
     for said in changes:
         print(f"  revision {said.change.revision}: {said.change.what} ({said.change.author})")
         now = groups.Get(group_pb2.GetGroupRequest(group=group), timeout=10)

@@ -1,5 +1,5 @@
-//! Calls a cluster from outside: prints its status, asks for a group to be moved, and watches until it
-//! runs where it should. Uses the generated types and tonic, and nothing else of Tasuki.
+//! A remote client: prints the status, moves a group and waits until it is online. It uses only tonic and
+//! the generated types.
 //!
 //! ```sh
 //! tasuki cluster certificate mei --role operator --out mei     # on a server, as root
@@ -47,7 +47,7 @@ async fn move_group(address: &str, folder: &Path, group: &str, to: &str) -> Resu
         println!("  group  {:<8} {} {}", group.name, group.state().as_str_name(), group.server);
     }
 
-    // Watched from a revision that was read before the move: nothing between the two can be missed.
+    // Watch from a revision read before the move, so that no change is missed.
     let prefix = format!("groups/{group}");
     let watch = tasuki::WatchRegistryRequest { after: Some(status.revision), prefix };
     let mut changes = RegistryClient::new(channel.clone()).watch(watch).await?.into_inner();
@@ -58,7 +58,7 @@ async fn move_group(address: &str, folder: &Path, group: &str, to: &str) -> Resu
     let accepted = groups.r#move(request).await?.into_inner();
     println!("accepted as revision {}", accepted.revision);
 
-    // Accepted is not done: each change is a reason to look, and only the look counts.
+    // The move is asynchronous: read the status again after each change.
     while let Some(said) = changes.message().await? {
         if let Some(change) = said.change {
             println!("  revision {}: {} ({})", change.revision, change.what, change.author);
@@ -72,7 +72,7 @@ async fn move_group(address: &str, folder: &Path, group: &str, to: &str) -> Resu
     Err("the node has ended: ask another server".into())
 }
 
-/// Connects with the certificate in a folder that `tasuki cluster certificate` made.
+/// Connects with the certificate in a directory written by `tasuki cluster certificate`.
 async fn connect(address: &str, folder: &Path) -> Result<Channel, Box<dyn Error>> {
     let key = fs::read_dir(folder)?
         .filter_map(|entry| Some(entry.ok()?.path()))
@@ -89,7 +89,7 @@ async fn connect(address: &str, folder: &Path) -> Result<Channel, Box<dyn Error>
     Ok(endpoint.connect().await?)
 }
 
-/// An error of the cluster with its code and remedy, any other one with its causes.
+/// Formats a cluster error with its code and remedy, and any other error with its causes.
 fn explain(error: &(dyn Error + 'static)) -> String {
     if let Some(detail) = error.downcast_ref::<Status>().and_then(detail) {
         return format!("{}: {}\n  -> {}", detail.code, detail.message, detail.remedy);
@@ -103,7 +103,7 @@ fn explain(error: &(dyn Error + 'static)) -> String {
     text
 }
 
-/// What is in `grpc-status-details-bin`.
+/// The content of `grpc-status-details-bin`.
 fn detail(status: &Status) -> Option<tasuki::ErrorDetail> {
     let all = RpcStatus::decode(status.details()).ok()?.details;
     let ours = all.iter().find(|any| any.type_url.ends_with("/tasuki.v1.ErrorDetail"))?;

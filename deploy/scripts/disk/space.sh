@@ -1,6 +1,6 @@
 #!/bin/sh
-# For an `exec` monitor: whether a file system has room left.
-#   space.sh FOLDER [PERCENT]     fails once more than PERCENT of it are in use; 90 if not said
+# For an `exec` monitor: checks a file system's usage.
+#   space.sh DIRECTORY [PERCENT]     fails above PERCENT (default 90)
 set -u
 folder="${1:?which folder?}" most="${2:-90}"
 used="$(df --output=pcent "$folder" 2>&1)" || { echo "$used"; exit 1; }

@@ -1,9 +1,8 @@
 #!/bin/sh
-# Start script of an exec resource: copy the pair, and put your own work into the two places marked.
-# docs/deploy.md lists the environment (CLP_…); the exit code decides:
-# 0 is started, anything else is a failed start.
+# Start script template for an exec resource. Copy it with stop.sh, and fill in the two marked places.
+# docs/deploy.md lists the environment (CLP_…). Any exit code but 0 is a failed start.
 
-work() { # PLACE 1 of 2: what starting means; the same after a start and after a failover
+work() { # PLACE 1 of 2: start the service, both normally and after a failover
     :
 }
 
@@ -24,7 +23,7 @@ FAILOVER)
     fi
     echo "FAILOVER1"
     if [ "$CLP_SERVER" = HOME ]; then echo "FAILOVER2"; else echo "ON_OTHER2"; fi
-    work || exit 1 # PLACE 2 of 2: what only a failover needs goes before this line
+    work || exit 1 # PLACE 2 of 2: add failover-only steps before this line
     ;;
 *)
     echo "NO_CLP"

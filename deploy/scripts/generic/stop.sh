@@ -1,10 +1,9 @@
 #!/bin/sh
-# Stop script of an exec resource: copy the pair, and put your own work into the two places marked.
-# CLP_EVENT tells how the service had been started here. docs/deploy.md lists the environment;
-# the exit code decides:
-# 0 is stopped, anything else is a failed stop.
+# Stop script template for an exec resource. Copy it with start.sh, and fill in the two marked places.
+# CLP_EVENT has the value that the start had. docs/deploy.md lists the environment.
+# Any exit code but 0 is a failed stop.
 
-work() { # PLACE 1 of 2: what stopping means, in the reverse order of starting
+work() { # PLACE 1 of 2: stop the service, in reverse start order
     :
 }
 
@@ -25,7 +24,7 @@ FAILOVER)
     fi
     echo "FAILOVER1"
     if [ "$CLP_SERVER" = HOME ]; then echo "FAILOVER2"; else echo "ON_OTHER2"; fi
-    work || exit 1 # PLACE 2 of 2: what only a failover needs to clear away goes before this line
+    work || exit 1 # PLACE 2 of 2: add failover-only cleanup before this line
     ;;
 *)
     echo "NO_CLP"

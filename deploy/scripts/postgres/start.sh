@@ -1,8 +1,7 @@
 #!/bin/sh
 # Starts a PostgreSQL cluster and waits until it accepts connections.
 #   PGDATA  the data directory, on storage that moves with the group
-#   PGBIN   the folder of pg_ctl; when not given, that of Debian's PostgreSQL of the data's own version, also
-#           where a newer one is installed beside it
+#   PGBIN   the directory of pg_ctl; by default, Debian's directory for the version in PGDATA
 # Set them with `environment = { PGDATA = "…" }` in the resource, which also runs as `user = "postgres"`.
 set -u
 : "${PGDATA:?set PGDATA in the resource's environment}"
@@ -21,10 +20,9 @@ if [ "$CLP_DISK" != SUCCESS ]; then
 fi
 [ -x "$pg_ctl" ] || { echo "no PostgreSQL for the data in $PGDATA: $pg_ctl is missing"; exit 1; }
 echo "PostgreSQL start on $TASUKI_SERVER ($CLP_SERVER) after $CLP_EVENT"
-# Left behind by a server that was lost. Nobody else can be running on this data: the group is ours.
+# Remove a lost server's pid file. This server owns the group, so no other uses the data.
 if [ "$CLP_EVENT" = FAILOVER ] && ! "$pg_ctl" -D "$PGDATA" status >/dev/null; then
     rm -f "$PGDATA/postmaster.pid"
 fi
-# How long that may take, `start_timeout` of the resource says: a recovery can need minutes. What does not
-# come up in time is ended by Tasuki.
+# Crash recovery can take minutes. Tasuki enforces the resource's `start_timeout`.
 exec "$pg_ctl" -D "$PGDATA" -l "$PGDATA/startup.log" -w -t "${PGSTART_TIMEOUT:-1000000}" start
