@@ -1,0 +1,190 @@
+//! Checks the manual against the repository: links, commands, default ports and page lengths.
+
+use std::{
+    collections::BTreeSet,
+    fs,
+    path::{Path, PathBuf},
+};
+
+use clap::{Arg, Command, CommandFactory as _};
+use tasuki::cli::args::CommandLine;
+
+const MAX_LINES: usize = 300;
+
+/// Generated references, which may exceed [`MAX_LINES`].
+const GENERATED: [&str; 3] = ["docs/configuration.md", "docs/grpc.md", "docs/errors/README.md"];
+
+/// `tasuki lab` binds this port on loopback only, so no firewall needs it.
+const LAB_RESERVATION_PORT: u16 = 29000;
+
+fn root() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
+}
+
+/// The files with an extension below a directory, except for tests, examples and build output.
+fn files(directory: &Path, extension: &str) -> Vec<PathBuf> {
+    let mut found = Vec::new();
+    for entry in fs::read_dir(directory).unwrap() {
+        let path = entry.unwrap().path();
+        let name = path.file_stem().unwrap().to_str().unwrap();
+        if name.starts_with('.') || ["target", "tests", "examples"].contains(&name) {
+            continue;
+        }
+        if path.is_dir() {
+            found.extend(files(&path, extension));
+        } else if path.extension().is_some_and(|actual| actual == extension) {
+            found.push(path);
+        }
+    }
+    found
+}
+
+/// The path and text of every page.
+fn pages() -> Vec<(PathBuf, String)> {
+    let mut paths = files(&root().join("docs"), "md");
+    paths.extend(["README.md", "ARCHITECTURE.md", "CONTRIBUTING.md"].map(|name| root().join(name)));
+    paths.iter().map(|path| (path.clone(), fs::read_to_string(path).unwrap())).collect()
+}
+
+/// Splits a page into the text outside code blocks and the text of its shell blocks.
+fn prose_and_shell(page: &str) -> (String, String) {
+    let (mut prose, mut shell) = (Vec::new(), Vec::new());
+    let mut language = None;
+    for line in page.lines() {
+        match (line.trim_start().strip_prefix("```"), language) {
+            (Some(opened), None) => language = Some(opened),
+            (Some(_), Some(_)) => language = None,
+            (None, None) => prose.push(line),
+            (None, Some("sh" | "bash" | "console")) => shell.push(line),
+            (None, Some(_)) => {}
+        }
+    }
+    (prose.join("\n"), shell.join("\n"))
+}
+
+/// The anchors that GitHub derives from a page's headings.
+fn anchors(page: &str) -> BTreeSet<String> {
+    let mut found = BTreeSet::new();
+    let (prose, _) = prose_and_shell(page);
+    for heading in prose.lines().filter(|line| line.starts_with('#')) {
+        let mut base = heading.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
+        base.retain(|c| c.is_alphanumeric() || c == '-' || c == '_');
+        let mut anchor = base.clone();
+        let mut repeats = 0;
+        while !found.insert(anchor) {
+            repeats += 1;
+            anchor = format!("{base}-{repeats}");
+        }
+    }
+    found
+}
+
+#[test]
+fn relative_links_and_anchors_resolve() {
+    let mut broken = Vec::new();
+    for (path, page) in pages() {
+        let (prose, _) = prose_and_shell(&page);
+        let outside_code: String = prose.split('`').step_by(2).collect();
+        for rest in outside_code.split("](").skip(1) {
+            let link = rest.split(')').next().unwrap();
+            if link.contains(':') {
+                continue;
+            }
+            let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
+            let target = if file.is_empty() { path.clone() } else { path.parent().unwrap().join(file) };
+            let resolves = if anchor.is_empty() {
+                target.exists()
+            } else {
+                fs::read_to_string(&target).is_ok_and(|text| anchors(&text).contains(anchor))
+            };
+            if !resolves {
+                broken.push(format!("{}: {link}", path.display()));
+            }
+        }
+    }
+    assert!(broken.is_empty(), "broken links: {broken:#?}");
+}
+
+/// The first argument that is an unknown subcommand or long flag. A placeholder for a subcommand ends the check.
+fn unknown_argument<'a>(program: &Command, arguments: &'a str) -> Option<&'a str> {
+    let mut command = program;
+    let mut words = arguments.split_whitespace().map(|word| word.trim_matches(['[', ']']));
+    while let Some(word) = words.next() {
+        if ["--", "help", "--help"].contains(&word) {
+            break;
+        }
+        if let Some(flag) = word.strip_prefix("--") {
+            let name = flag.split('=').next().unwrap();
+            let named = |arg: &&Arg| {
+                arg.get_long() == Some(name) || arg.get_all_aliases().is_some_and(|all| all.contains(&name))
+            };
+            let Some(arg) = command.get_arguments().find(named) else { return Some(word) };
+            if command.has_subcommands() && arg.get_action().takes_values() && !flag.contains('=') {
+                words.next();
+            }
+        } else if let Some(subcommand) = command.find_subcommand(word) {
+            command = subcommand;
+            if command.get_arguments().any(Arg::is_trailing_var_arg_set) {
+                break;
+            }
+        } else if command.has_subcommands() && command.get_positionals().next().is_none() {
+            return word.starts_with(|c: char| c.is_ascii_lowercase()).then_some(word);
+        }
+    }
+    None
+}
+
+#[test]
+fn commands_name_existing_subcommands_and_flags() {
+    let mut program = CommandLine::command();
+    program.build();
+    let mut unknown = Vec::new();
+    for (path, page) in pages() {
+        let (prose, shell) = prose_and_shell(&page);
+        let shell = shell.replace("\\\n", " ");
+        for line in prose.split('`').skip(1).step_by(2).chain(shell.lines()) {
+            let code = line.split(" #").next().unwrap();
+            for command in code.split(['|', ';', '&', '(', ')']) {
+                let command = command.trim_start().trim_start_matches("$ ").trim_start_matches("sudo ");
+                let arguments = command.strip_prefix("tasuki ").unwrap_or_default();
+                if let Some(word) = unknown_argument(&program, arguments) {
+                    unknown.push(format!("{}: {word} in `{command}`", path.display()));
+                }
+            }
+        }
+    }
+    assert!(unknown.is_empty(), "unknown subcommands or flags: {unknown:#?}");
+}
+
+/// The numbers from 29000 to 29999 in a line.
+fn ports(line: &str) -> Vec<u16> {
+    let numbers = line.split(|c: char| !c.is_ascii_digit()).filter_map(|digits| digits.parse::<u16>().ok());
+    numbers.filter(|number| (29000..30000).contains(number)).collect()
+}
+
+#[test]
+fn the_port_table_lists_exactly_the_default_ports() {
+    let mut defaults = BTreeSet::new();
+    for path in files(&root(), "rs") {
+        let source = fs::read_to_string(path).unwrap();
+        let constants = source.lines().filter(|line| line.contains("const ") && line.contains("PORT"));
+        defaults.extend(constants.flat_map(ports));
+    }
+    defaults.remove(&LAB_RESERVATION_PORT);
+    let page = fs::read_to_string(root().join("docs/deploy.md")).unwrap();
+    let rows = page.lines().skip_while(|line| !line.starts_with("| port |"));
+    let listed: BTreeSet<u16> = rows.take_while(|line| line.starts_with('|')).flat_map(ports).collect();
+    assert!(!listed.is_empty(), "docs/deploy.md has no table of ports");
+    assert_eq!(listed, defaults, "docs/deploy.md (left) differs from the source (right)");
+}
+
+#[test]
+fn only_generated_references_are_long() {
+    let mut long = Vec::new();
+    for (path, page) in pages() {
+        if page.lines().count() > MAX_LINES && !GENERATED.iter().any(|name| path.ends_with(name)) {
+            long.push(path);
+        }
+    }
+    assert!(long.is_empty(), "pages over {MAX_LINES} lines: {long:#?}");
+}
