@@ -1,5 +1,5 @@
-//! What is shipped: the package and the lab, in containers; its service beside others, and the worked example, under
-//! systemd.
+//! Tests of the shipped artefacts: the package and the lab in containers, the service and the worked example
+//! under systemd.
 
 #![allow(clippy::unwrap_used)]
 

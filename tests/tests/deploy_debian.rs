@@ -1,5 +1,5 @@
-//! The Debian package, in a clean Debian: what is installed, what an upgrade, a removal and a purge do
-//! and leave alone. The steps are in `deploy/debian/test.sh`; the container has no network.
+//! Installs, upgrades, removes and purges the Debian package in a clean container without a network. The
+//! steps are in `deploy/debian/test.sh`.
 
 use std::{
     path::{Path, PathBuf},
@@ -24,7 +24,7 @@ fn docker(words: &[&str]) -> Option<Output> {
     Command::new("docker").args(words).output().ok()
 }
 
-/// Why there is no clean Debian here.
+/// Why no clean Debian is available, if none is.
 fn impossible() -> Option<String> {
     for tool in ["dpkg-deb", "objdump", "strip"] {
         if Command::new(tool).arg("--version").output().is_err() {
@@ -38,7 +38,7 @@ fn impossible() -> Option<String> {
     if docker(&["image", "inspect", IMAGE]).is_some_and(|answer| answer.status.success()) {
         return None;
     }
-    // From a registry, or from Debian's packages where debootstrap is: whichever test comes first makes it.
+    // The first test to run pulls the image, or builds it with debootstrap.
     let base = Command::new(here().join("../base-image.sh")).args(["--unless-there", BASE]).output().ok()?;
     if !base.status.success() {
         let why = said(&base);

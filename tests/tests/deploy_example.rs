@@ -1,6 +1,5 @@
-//! The worked example from nothing, by its page alone: three machines with systemd, and the commands as they stand in
-//! `docs/example-postgres.md`, each on the machines that the comment above it names. Only the ports that the page
-//! lists are open.
+//! Runs the commands of `docs/example-postgres.md` verbatim on three fresh systemd machines, each command on
+//! the machines that its comment names. Only the ports that the page lists are open.
 
 use std::{
     fmt::Write as _,
@@ -24,17 +23,17 @@ static PAGE: LazyLock<String> = LazyLock::new(|| {
     read("example-postgres.md") + &read("operate-postgres.md")
 });
 
-/// What the page installs: there is no network to fetch it from, so that it is there already.
+/// The packages that the page installs. They are preinstalled because there is no network.
 const PACKAGES: [&str; 3] = ["postgresql", "e2fsprogs", "ca-certificates"];
 
 /// The page's machines: the last number of their addresses on the public network and on the cable.
 const MACHINES: [(&str, u8, Option<u8>); 3] =
     [("kiki", 85, Some(1)), ("lala", 86, Some(2)), ("ruru", 10, None)];
 
-/// What a busy machine may need for something.
+/// A timeout that allows for a busy host.
 const LIMIT: Duration = Duration::from_secs(300);
 
-/// Lines of shell, and the machines on which somebody types them.
+/// Shell commands, and the machines that they run on.
 #[derive(Clone, Debug)]
 struct Typed {
     on: Vec<&'static str>,
@@ -65,7 +64,7 @@ fn section(heading: &str) -> Vec<Typed> {
     all
 }
 
-/// The firewall of a server: what the page's table lets in, and nothing else.
+/// A firewall that admits only the ports in the page's table.
 fn firewall(of: &str) -> String {
     let (_, table) = PAGE.split_once("| from | to | ports |\n|---|---|---|\n").unwrap();
     let mut rules = String::new();
@@ -136,7 +135,7 @@ fn package(folder: &Path) -> PathBuf {
     String::from_utf8(made.stdout).unwrap().trim().into()
 }
 
-/// The machines of the page, as they are before anybody has typed anything, and the router, behind which clients are.
+/// The page's machines in their initial state, and the router to the clients.
 struct Stage {
     machines: Vec<Option<Booted>>,
     router: Machine,
@@ -197,7 +196,7 @@ impl Stage {
         self.machines[at].as_ref().expect("it is switched on")
     }
 
-    /// Types it, and gives back what was printed.
+    /// Runs the commands and returns their output.
     fn typed(&self, typed: &Typed, answers: &str) -> String {
         let mut printed = String::new();
         for name in &typed.on {
@@ -211,7 +210,7 @@ impl Stage {
         printed
     }
 
-    /// What the database answers a client, who connects as the page says.
+    /// Runs a query, connecting as the page describes.
     fn asks(&self, connect: &str, question: &str) -> Result<String, String> {
         let mut command = self.router.command("chroot");
         command.arg(&self.root).args(["env", "PGPASSWORD=secret", "sh", "-c"]);
@@ -220,14 +219,13 @@ impl Stage {
         if asked.status.success() { Ok(text(&asked.stdout)) } else { Err(text(&asked.stderr)) }
     }
 
-    /// The chapter on operating it in the guide that the example comes from, typed as it stands there. In the end all is
-    /// as before.
+    /// Runs the operations chapter of the guide that the example comes from, and ends in the initial state.
     fn operated_as_ever(&self) {
         let typed = |line: &str| {
             let said = self.on("kiki").sh(&format!("PATH=$PATH:/usr/lib/tasuki/faces\n{line}"));
             said.unwrap_or_else(|error| panic!("{line}: {error}"))
         };
-        // Widths of columns are not what the guide shows, and not everything has a comment at its end.
+        // Ignore column widths and trailing comments.
         let says = |line: &str, wanted: &str| {
             let words = |line: &str| line.replace('.', "").split_whitespace().collect::<Vec<_>>().join(" ");
             typed(line).lines().any(|line| words(line).starts_with(wanted))
@@ -269,7 +267,7 @@ impl Stage {
         self.on("kiki").within(LIMIT, "either could have it", || self.is_whole("kiki"));
     }
 
-    /// Whether the cluster says of itself what the page says that it does in the end.
+    /// Whether the status matches the page's final state.
     fn is_whole(&self, on: &str) -> bool {
         let wanted = PAGE.lines().find(|line| line.starts_with("Can the cluster lose one more server?"));
         let status = self.on(on).sh("tasuki cluster status");
@@ -291,8 +289,7 @@ fn whoever_types_what_the_page_says_has_a_database_that_outlives_its_server() {
         stage.typed(&typed, "y\n");
     }
     for typed in section("## 2. ") {
-        // What the page's file says of itself: the serial line is left out where there is none. And this machine may be
-        // busy with other things.
+        // Omit the serial line, as the page's file suggests, and allow for a busy host.
         let mut typed = typed;
         let own = r#"sed -i -e '/^\[\[heartbeat\]\]/{N;/"com"/{N;d}}' -e 's/^detect = .*/detect = "5s"/' /etc/tasuki/cluster.toml"#;
         typed.lines = typed.lines.replace("\ntasuki config check", &format!("\n{own}\ntasuki config check"));
@@ -302,7 +299,7 @@ fn whoever_types_what_the_page_says_has_a_database_that_outlives_its_server() {
     let mut printed = String::new();
     for mut typed in section("## 3. ") {
         if let Some((before, _)) = typed.lines.split_once("tasuki1.…") {
-            // As it was printed, and so up to the secret as it stands in the page.
+            // The printed command, which matches the page except for the secret.
             let command = before.lines().last().unwrap().to_owned();
             let whole = printed.lines().find_map(|line| Some(&line[line.find(&command)?..]));
             let whole = whole.unwrap_or_else(|| panic!("{command} was not printed: {printed}")).to_owned();
@@ -322,7 +319,8 @@ fn whoever_types_what_the_page_says_has_a_database_that_outlives_its_server() {
     stage.asks(&client, "CREATE TABLE orders AS SELECT 7 AS number").unwrap();
     stage.operated_as_ever();
 
-    // A minor release; the group is on lala then. And a new major one, in whose place is the one that there is.
+    // A minor upgrade, which leaves the group on lala. Then a major one, simulated with the installed
+    // version.
     for mut typed in section("## Upgrade PostgreSQL") {
         typed.lines = typed.lines.replace("/postgresql/17/", "/postgresql/15/");
         stage.typed(&typed, "");
@@ -335,7 +333,7 @@ fn whoever_types_what_the_page_says_has_a_database_that_outlives_its_server() {
     let [on, other] = if has_it(&"lala") { ["lala", "kiki"] } else { ["kiki", "lala"] };
     assert!(has_it(&on) && !has_it(&other));
 
-    // Its disk gets full: that is said, and nothing moves.
+    // A full disk is reported, and nothing moves.
     stage
         .on(on)
         .sh("fallocate -l $(($(df -m --output=avail /oracle | tail -n 1) * 9 / 10))M /oracle/dump")
@@ -344,7 +342,7 @@ fn whoever_types_what_the_page_says_has_a_database_that_outlives_its_server() {
     stage.on(on).within(LIMIT, "there is a warning", warned);
     assert!(has_it(&on) && is_served(&stage));
 
-    // The plug.
+    // Cut the power.
     let at = MACHINES.iter().position(|(name, ..)| *name == on).unwrap();
     drop(stage.machines[at].take());
     stage.on(other).within(LIMIT, "the client is served again", || is_served(&stage));

@@ -1,5 +1,4 @@
-//! What is shipped to try Tasuki with: the configurations pass `tasuki config check`, and the tour of the compose lab
-//! finds what it promises.
+//! The sample configurations pass `tasuki config check`, and the tour of the compose lab succeeds.
 
 use std::{
     fs,
@@ -99,12 +98,12 @@ fn the_worked_example_is_told_with_the_file_that_is_shipped() {
     let (_, told) = document.split_once("```toml\n").unwrap();
     let (told, _) = told.split_once("```").unwrap();
     let sample = text(&deploy().join("samples/postgres-mirror.toml"));
-    // Without the words at its head, which say where it belongs.
+    // Skip the header that says where the file belongs.
     let (_, sample) = sample.split_once("\n\n").unwrap();
     assert_eq!(told, sample);
 }
 
-/// The tour beside a `docker` that lacks something: whether it ends well, and what it says.
+/// Runs the tour with an incomplete `docker`; returns its success and output.
 fn tour_without(what: &str) -> (bool, String) {
     let folder = tempfile::tempdir().unwrap();
     let docker = folder.path().join("docker");
@@ -145,7 +144,7 @@ fn the_tour_says_aloud_why_it_is_skipped_and_fails_where_a_lab_is_in_its_way() {
     assert!(!well && said.contains("the lab is there already; 'deploy/lab.sh down' takes it away"), "{said}");
 }
 
-/// Says by itself that it is skipped where no Docker engine answers, or containers get no FUSE and loop devices.
+/// Reports a skip if no Docker engine answers, or containers get no FUSE and loop devices.
 #[test]
 fn the_tour_of_the_lab_finds_what_it_promises() {
     let _turn = turn::beside();
@@ -158,7 +157,7 @@ fn the_tour_of_the_lab_finds_what_it_promises() {
         .env("TASUKI_BINARY", program().unwrap())
         // Where no other test has a server.
         .env("LAB_PORT", "29901")
-        // What is shown is what happens and not how fast, on a machine that may be busy.
+        // The tour tests behaviour, not speed, and the host may be busy.
         .env("DETECT", std::env::var("DETECT").unwrap_or_else(|_| "8s".to_owned()))
         .status()
         .unwrap();

@@ -1,5 +1,5 @@
-//! Services that systemd runs for the cluster, under a real one: a Debian of its own in namespaces
-//! (`tests/systemd/boot.sh`), with the program as its service and a cluster of one server.
+//! Cluster services managed by a real systemd, in a Debian container (`tests/systemd/boot.sh`) that runs a
+//! single-server cluster.
 
 use std::path::{Path, PathBuf};
 
@@ -52,7 +52,7 @@ start = "/usr/local/bin/sleepy 100000"
 wait = false
 "#;
 
-/// It says when it is ready, would be started again by systemd, and cleans up behind itself.
+/// A unit that notifies readiness, asks systemd for restarts, and cleans up after itself.
 const UNIT: &str = "
 [Service]
 Type=notify
@@ -73,17 +73,17 @@ fn main_of(machine: &Booted) -> String {
     machine.sh("systemctl show -p MainPID --value db").unwrap()
 }
 
-/// Another process of the service than this one, and ready.
+/// Whether the service is ready under a pid other than `before`.
 fn serves_by_another_than(machine: &Booted, before: &str) -> bool {
     machine.is("systemctl is-active db") && !["0", before].contains(&main_of(machine).as_str())
 }
 
-/// The node, as the guard has written it down.
+/// The node's pid, as recorded by the guard.
 fn node_of(machine: &Booted) -> String {
     machine.sh(r#"sed 's/.*"pid":\([0-9]*\).*/\1/' /run/tasuki/node"#).unwrap()
 }
 
-/// A cluster of one server that answers. `None`: skipped, and said so.
+/// A running single-server cluster, or `None` after reporting a skip.
 fn cluster_of_one(changes: &Path) -> Option<Booted> {
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR"));
     let programs = programs().unwrap();
@@ -149,7 +149,7 @@ fn r10_a_service_of_systemd_is_the_clusters_alone_and_ends_with_the_lease() {
     machine.write("/etc/tasuki/group.toml", &format!("{CLUSTER}{GROUP}"));
     machine.sh("systemctl daemon-reload; systemctl enable db").unwrap();
 
-    // What starts with the server could run on two at once.
+    // A unit that starts at boot could run on two servers at once.
     let refused = machine.sh("tasuki config push /etc/tasuki/group.toml").unwrap_err();
     assert!(refused.contains("`systemctl disable db.service`"), "{refused}");
     machine.sh("systemctl disable db.service").unwrap();
@@ -159,18 +159,18 @@ fn r10_a_service_of_systemd_is_the_clusters_alone_and_ends_with_the_lease() {
     assert!(drop_in.contains("Before=tasuki.service"), "{drop_in}");
     assert_eq!(machine.sh("systemctl show -p Restart --value db").unwrap(), "no");
 
-    // A node that ends takes nothing with it.
+    // The service survives the node's exit.
     let (service, node) = (main_of(&machine), node_of(&machine));
     machine.sh(&format!("kill -KILL {node}")).unwrap();
     machine.until("another node", || node_of(&machine) != node && machine.is("tasuki cluster status"));
     machine.until("it knows the group", || machine.is("tasuki group status db | grep -qi online"));
     assert_eq!(main_of(&machine), service);
 
-    // An end is noticed, and mended by the cluster alone.
+    // The cluster, not systemd, detects the exit and restarts the service.
     machine.sh(&format!("kill -KILL {service}")).unwrap();
     machine.until("it is started again", || serves_by_another_than(&machine, &service));
 
-    // The lease ends while neither the node nor systemd can do anything.
+    // The lease expires while both the node and systemd are stopped.
     let (service, node) = (main_of(&machine), node_of(&machine));
     machine.signal_systemd(Signal::SIGSTOP);
     machine.sh(&format!("kill -STOP {node}")).unwrap();

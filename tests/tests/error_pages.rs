@@ -1,5 +1,5 @@
-//! Every code that an operator can see has its page, every page its code, and the index all of
-//! them. `UPDATE=1 cargo test -p tasuki-tests --test structure error_pages` writes the index anew.
+//! Every error code has a page, every page has a code, and the index lists them all. `UPDATE=1 cargo test -p
+//! tasuki-tests --test structure error_pages` regenerates the index.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -28,7 +28,7 @@ fn sources(folder: &Path, found: &mut BTreeMap<String, PathBuf>) {
         let path = entry.unwrap().path();
         let name = path.file_name().unwrap().to_string_lossy();
         if path.is_dir() {
-            // Tests speak of codes too, but only the program makes them.
+            // Tests mention codes too, but only product code defines them.
             if !["target", "tests", "golden", "docs"].contains(&&*name) && !name.starts_with('.') {
                 sources(&path, found);
             }
@@ -80,7 +80,7 @@ fn every_page_says_what_happened_and_what_to_do() {
     }
 }
 
-/// What the hundreds are about.
+/// The subject of each range of a hundred codes.
 const PARTS: [(&str, &str); 10] = [
     ("10", "Configuration"),
     ("11", "Identity, joining, TLS, heartbeats"),

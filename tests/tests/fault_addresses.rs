@@ -1,4 +1,4 @@
-//! A floating address that somebody else has: Tasuki never takes it over, and never removes an
+//! Address conflicts: Tasuki never takes a floating IP address that another host has, and never removes an
 //! address that it did not add.
 
 use std::{
@@ -31,7 +31,7 @@ fn has(cluster: &Cluster, server: usize, address: IpAddr) -> bool {
     String::from_utf8(shown.stdout).unwrap().contains(&format!("{address}/"))
 }
 
-/// What is said of the address's resource, once it says this.
+/// Waits until the address resource's detail contains `part`.
 fn await_detail(cluster: &Cluster, part: &str) -> String {
     await_some(part, || {
         let status = cluster.status().ok();
@@ -60,10 +60,10 @@ fn an_address_that_another_host_answers_for_is_left_to_it() {
     for (server, name) in SERVERS.iter().enumerate() {
         assert!(!has(&cluster, server, cluster.address()), "{name} has it");
     }
-    // It goes, an operator says so, and the group starts.
+    // The other host releases it, the operator resets the group, and it starts.
     cluster.lab().client().ip(&format!("addr del {}/24 dev eth0\n", cluster.address())).unwrap();
     cluster.calls().reset_group(&cluster.data(0), GROUP).unwrap();
-    // Its counters at zero, it may be on its way by itself already.
+    // After the reset it may already be starting by itself.
     let _refused_if_so = cluster.start_group();
     cluster.await_whole().unwrap();
     let client = Client::start(cluster.lab().client(), cluster.target(), Pace::default()).unwrap();
@@ -102,7 +102,7 @@ fn an_address_that_a_server_had_before_is_neither_used_nor_removed() {
     if !possible() {
         return;
     }
-    // It stays where it failed: what is said of it can be read however long the others take to join.
+    // Keep the group where it failed, so that its status can be read however long the joins take.
     let group = "failover = \"manual\"".to_owned();
     let lab = Cluster::prepare(Make { group, ..default() }).unwrap();
     let line = format!("addr add {}/24 dev public\n", lab.address());
@@ -120,14 +120,14 @@ fn an_address_that_a_server_had_before_is_neither_used_nor_removed() {
         Ok(status.filter(|survival| survival.survives && survival.voters == 3))
     })
     .unwrap();
-    // Not even when the server stops everything at its lease's end.
+    // The address stays even when the server self-fences.
     cluster.lab().cut(0, &Network::ALL).unwrap();
     let log = || std::fs::read_to_string(cluster.log(0)).unwrap_or_default();
     await_some("end of the lease", || Ok(log().contains("stopped what ran").then_some(()))).unwrap();
     assert!(has(&cluster, 0, cluster.address()), "it is still there");
 }
 
-/// Each server's own address, and what listens there: its stop notes whether the address was still there.
+/// Each server's own address, and a listener whose stop records whether the address was still present.
 fn own_addresses(folder: &std::path::Path) -> String {
     let (script, notes) = (folder.join("listener"), folder.join("notes"));
     let text = format!(
@@ -188,7 +188,7 @@ fn a_servers_own_address_goes_where_its_network_is_and_comes_home_with_it() {
     await_note(&format!("start kiki {points} there"));
 
     cluster.lab().cut(0, &[Network::Public]).unwrap();
-    // What listens stops while the address is there, then the address goes.
+    // The listener stops before the address is removed.
     await_note(&format!("stop kiki {points} there"));
     await_some("the address elsewhere", || {
         Ok((1..3).any(|server| has(&cluster, server, own.into())).then_some(()))
@@ -243,7 +243,7 @@ fn a_listener_that_runs_learns_of_another_port() {
     let reload = format!("end_points_reload = \"kill -HUP $(cat {})\"\n", path("pid"));
     fs::write(&file, format!("{rest}\n{}", listener(1521, &reload))).unwrap();
     let cluster = cluster.form().unwrap();
-    // One group can run on one server only, so the cluster is never whole.
+    // One group can run on one server only, so the cluster never reports full redundancy.
     cluster.await_servers().unwrap();
     let push = |text: String| {
         let file = path("next.toml");

@@ -1,4 +1,4 @@
-//! Agents of Debian's on whole servers: checked before they are pushed, ended where the lease ends, and moved.
+//! Debian's OCF agents on lab servers: validation before a push, stop at lease expiry, and switchover.
 
 use std::{
     fs, io,
@@ -77,12 +77,12 @@ fn r36_an_agents_address_is_taken_over_once_the_guard_has_had_it_dropped() {
     println!("from {} to {}", SERVERS[first], SERVERS[next]);
     cluster.lab().heal(first, &Network::ALL).unwrap();
 
-    // Somebody takes it away: its agent notices, and it comes back.
+    // The address is removed externally; its agent notices, and it is restored.
     cluster.lab().run(next, &["ip", "addr", "del", &format!("{ADDRESS}/24"), "dev", "public"]).unwrap();
     one(None);
 }
 
-/// A disk with a page on it, and a place for a database.
+/// A disk with a web page and a database directory.
 fn disk(folder: &Path) -> io::Result<SharedDisk> {
     let disk = SharedDisk::new(256 << 20)?;
     let content = folder.join("content");
@@ -147,7 +147,7 @@ fn a_database_and_a_page_that_agents_run_move_with_the_disk_that_an_agent_mounts
     };
     let path = |name: &str| folder.path().join(name).display().to_string();
     let (outlet, mount, socket) = (path("outlet"), path("mnt"), path("mnt/run/socket"));
-    // Nobody is lost here, so nobody is turned off.
+    // No server fails here, so none is fenced.
     fs::write(&outlet, "#!/bin/sh\n[ \"$1\" = status ]\n").unwrap();
     fs::set_permissions(&outlet, fs::Permissions::from_mode(0o755)).unwrap();
     fs::write(path("my.cnf"), "[mysqld]\nskip-networking\ninnodb_log_file_size=8M\n").unwrap();
@@ -173,7 +173,7 @@ fn a_database_and_a_page_that_agents_run_move_with_the_disk_that_an_agent_mounts
     assert_eq!(page(first).as_deref(), Some("from the disk"));
     assert!(sql(first, "create database d; create table d.t (n int); insert into d.t values (7)").is_some());
 
-    // Somebody kills the database, and what would start it again: its agent notices.
+    // Kill the database and its supervisor; the agent notices.
     let running = |server: usize, program: &str| cluster.lab().processes(server, &[program]).unwrap();
     for program in ["mysqld_safe", "mariadbd"] {
         let found = running(first, program);

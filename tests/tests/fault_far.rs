@@ -1,4 +1,4 @@
-//! Servers behind a slow line, and servers that are far away.
+//! Servers on slow or high-latency links.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use tasuki_tests::{
     turn,
 };
 
-/// So long that a loaded machine does not keep a beat back for a lease: only the way is to be long here.
+/// Long enough that host load cannot delay a heartbeat by a lease.
 const DETECT: Duration = Duration::from_secs(3);
 
 fn three() -> Option<Cluster> {
@@ -25,7 +25,7 @@ fn a_server_behind_a_slow_line_comes_back_after_thousands_of_changes() {
     let _turn = turn::beside();
     let Some(cluster) = three() else { return };
     cluster.power_off(2).unwrap();
-    // More than the others keep as single entries: it needs the whole registry.
+    // More entries than the log retains, so it needs a snapshot.
     for _ in 0..3000 {
         cluster.calls().token(&cluster.data(0), "").unwrap();
     }
@@ -43,7 +43,7 @@ fn a_server_behind_a_slow_line_comes_back_after_thousands_of_changes() {
 fn a_voter_in_another_town_makes_a_quorum() {
     let _turn = turn::beside();
     let Some(cluster) = three() else { return };
-    // Most of what a vote is waited for goes by on the way.
+    // The latency uses up most of the vote timeout.
     let _far = match cluster.lab().move_away(2, DETECT * 7 / 200) {
         Ok(far) => far,
         Err(why) => {
@@ -51,7 +51,7 @@ fn a_voter_in_another_town_makes_a_quorum() {
             return;
         }
     };
-    // Until it is measured: by then the connections have got over the change, too.
+    // Wait until the latency is measured; by then the connections have adapted too.
     let is_far = |status: wire::ClusterStatusResponse| {
         status.warnings.iter().any(|text| text.contains("TSK-1792: an answer from mimi"))
     };

@@ -1,9 +1,9 @@
-//! Real servers lose processes, cables and power, while a client outside asks for the service every
-//! 5 ms. What must always hold is asserted: never two holders of the address, the service comes
-//! back, the cluster heals without a hand. Times are printed, never asserted.
+//! Real servers lose processes, links and power while an external client polls the service every 5 ms.
+//! Asserts that the address never has two holders, that the service returns, and that the cluster recovers
+//! unaided. Times are printed, not asserted.
 //!
-//! `TASUKI_ROUNDS` says how often each fault happens (1 by default), `TASUKI_FAULTS` which ones, by
-//! a part of their names, `TASUKI_DETECT` the knob in milliseconds.
+//! `TASUKI_ROUNDS` repeats each fault (default 1), `TASUKI_FAULTS` selects faults by name fragments, and
+//! `TASUKI_DETECT` sets `detect` in milliseconds.
 
 use std::{env, time::Duration};
 
@@ -17,7 +17,7 @@ fn number(variable: &str, default: u64) -> u64 {
     env::var(variable).ok().map_or(default, |text| text.parse().unwrap())
 }
 
-/// One cluster suffers everything in turn: that it is as good as new each time is part of the test.
+/// One cluster takes all faults in turn, which also tests that it recovers fully each time.
 #[test]
 fn a_service_survives_every_fault() {
     let _turn = turn::beside();

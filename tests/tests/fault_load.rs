@@ -1,8 +1,8 @@
-//! Leases survive any amount of work: busy cores, a busy disk, operators who ask for forecasts without a
-//! pause, hundreds of groups that start at once.
+//! Leases survive heavy load: busy cores, a busy disk, continuous forecast requests, and hundreds of groups
+//! starting at once.
 //!
-//! `TASUKI_LOAD_SECONDS` says how long the load goes on (15), `TASUKI_GROUPS` how many groups start (150),
-//! `TASUKI_PUSHED` how many are pushed that do not (1500).
+//! `TASUKI_LOAD_SECONDS` is the duration (15), `TASUKI_GROUPS` the number of groups that start (150), and
+//! `TASUKI_PUSHED` the number that are only configured (1500).
 
 use std::{
     env,
@@ -91,7 +91,7 @@ fn with_groups(cluster: &Cluster, count: u64) -> String {
     config
 }
 
-/// A cluster whose group runs, and what tells whether anything was ended.
+/// A cluster with a running group, and a baseline for detecting restarts.
 struct Running {
     cluster: Cluster,
     active: usize,
@@ -110,7 +110,7 @@ impl Running {
         Self { cluster, active, lives, service }
     }
 
-    /// A node whose lease ends is killed, and begins another life.
+    /// A node whose lease expires is killed and gets a new incarnation.
     fn was_left_alone(&self) {
         let words = || self.cluster.last_words(40);
         assert_eq!(lives(&self.cluster), self.lives, "a lease ended\n{}", words());
@@ -143,7 +143,7 @@ fn no_lease_ends_while_processors_disk_and_operators_threads_are_busy() {
     let config = folder.path().join("cluster.toml");
     fs::write(&config, with_groups(&running.cluster, 300)).unwrap();
     let load = Load::start(&running.cluster, &config);
-    // Not a wait for something: this is how long nothing may happen.
+    // An observation period, not a wait for a condition.
     std::thread::sleep(Duration::from_secs(number("TASUKI_LOAD_SECONDS", 15)));
     drop(load);
     running.was_left_alone();
@@ -175,7 +175,7 @@ fn hundreds_of_groups_that_start_at_once_end_no_lease() {
     running.was_left_alone();
 }
 
-/// They start when an operator says so: this is about how large the registry is, not about what runs.
+/// The groups start manually: this tests the registry's size, not running resources.
 #[test]
 fn thousands_of_groups_that_are_pushed_at_once_end_no_lease() {
     let _turn = turn::alone();

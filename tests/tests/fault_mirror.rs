@@ -1,9 +1,9 @@
-//! Two real servers with a witness keep a disk between them; a service writes to it, synced, and a client
-//! outside remembers what was acknowledged. Servers lose power, a node process and the mirror's cable:
-//! nothing that was acknowledged is missing, and the copies are brought up to date by themselves.
+//! Two real servers and a witness mirror a disk. A service writes to it synchronously, and an external client
+//! records the acknowledgements. After losing power, a node or the replication link, no acknowledged write is
+//! missing and the replicas resync automatically.
 //!
-//! Times are printed, never asserted. `TASUKI_DETECT` is the knob in milliseconds, `TASUKI_ROUNDS` how
-//! often the power goes (1 by default).
+//! Times are printed, not asserted. `TASUKI_DETECT` sets `detect` in milliseconds, and `TASUKI_ROUNDS` the
+//! number of power losses (default 1).
 
 use std::{
     env,
@@ -18,7 +18,7 @@ use tasuki_tests::{
     turn,
 };
 
-/// So many lines show that the service runs.
+/// Enough lines to show that the service runs.
 const SOME: usize = 20;
 
 fn number(variable: &str, default: u64) -> u64 {
@@ -49,7 +49,7 @@ fn nothing_that_was_acknowledged_is_lost() {
     lose_power(&stage, &writer);
 }
 
-/// Errors have many lines: shown as they are.
+/// Unwraps, printing multi-line errors verbatim.
 fn done<T>(outcome: std::io::Result<T>) -> T {
     outcome.unwrap_or_else(|error| panic!("{error}"))
 }
@@ -58,7 +58,7 @@ fn say(what: &str, writer: &Writer, since: Instant) {
     println!("{what}: {:.0} ms without an acknowledgement", writer.longest_gap(since).as_secs_f64() * 1e3);
 }
 
-/// Nothing that was acknowledged is missing where the disk is mounted now.
+/// Asserts that every acknowledged write is on the mounted disk.
 fn check(stage: &Mirrored, writer: &Writer, after: &str) {
     let file = stage.mount.join("ledger").display().to_string();
     let acknowledged = writer.count();
@@ -97,7 +97,7 @@ fn lose_the_node(stage: &Mirrored, writer: &Writer) {
     done(stage.await_whole());
 }
 
-/// Only the cable that mirror data takes is cut: the group stays, the other copy is out until it is back.
+/// Cuts only the replication link: the group stays, and the peer is outdated until the link returns.
 fn cut_the_mirror(stage: &Mirrored, writer: &Writer) {
     let active = done(stage.active());
     let struck = Instant::now();

@@ -1,7 +1,7 @@
-//! Two copies of a disk that went apart by an operator's force: shown as diverged with what each side
-//! has, down to the files, and nothing overwritten until somebody says whose is lost; that one is saved
-//! as an image first. Besides, checks of the copies: stopped, finding a planted difference, mending it; and
-//! a rebuild that rests, goes on and is ended.
+//! Split brain after an operator forces a replica: the status shows each side's changes down to the files,
+//! and nothing is overwritten until the operator picks the loser, which is first saved as an image. Also
+//! tests verification (stop, detect an injected difference, repair) and a resync that is paused, resumed and
+//! stopped.
 
 use std::{
     fs::{self, File},
@@ -22,18 +22,18 @@ use tasuki_tests::{
     turn,
 };
 
-/// Longer than a loaded machine keeps a beat back: nothing here is about times.
+/// Long enough for a loaded host; timing is not under test.
 const DETECT: Duration = Duration::from_secs(4);
 const MEBIBYTES: u32 = 48;
 /// Near the end of the disk, where its small file system has no data.
 const PLANTED: u64 = 46 << 20;
 
-/// Errors have many lines: shown as they are.
+/// Unwraps, printing multi-line errors verbatim.
 fn done<T>(outcome: io::Result<T>) -> T {
     outcome.unwrap_or_else(|error| panic!("{error}"))
 }
 
-/// A pair whose copies are brought up to date only when somebody says so.
+/// Runs a test on a pair with manual resync.
 fn on_a_pair(keys: &str, mebibytes: u32, story: impl FnOnce(&Mirrored, usize)) {
     if let Some(why) = Mirrored::impossible() {
         println!("skipped, because {why}");
@@ -70,7 +70,7 @@ fn c19_checks_find_and_mend_and_rebuilds_rest_and_end() {
     });
 }
 
-/// A check that is stopped, one that finds what was planted, and one that mends it.
+/// One verification is stopped, one finds the injected difference, and one repairs it.
 fn verify(stage: &Mirrored, active: usize, other: usize) {
     let say = |words: &[&str]| done(stage.said(active, &[&["mirror"], words].concat()));
     let (ok, text) = say(&["stop", DISK]);
@@ -106,7 +106,7 @@ fn verify(stage: &Mirrored, active: usize, other: usize) {
     assert!(ok && text.contains("no difference"), "what was planted is gone: {text}");
 }
 
-/// A rebuild that rests, goes on, and is ended.
+/// Pauses, resumes and stops a resync.
 fn rest_and_stop(stage: &Mirrored, active: usize, other: usize) {
     let say = |words: &[&str]| done(stage.said(active, &[&["mirror"], words].concat()));
     let link = |wanted: &'static str| move |disk: &Value| disk["copies"][other]["link"] == wanted;
@@ -135,7 +135,7 @@ fn rest_and_stop(stage: &Mirrored, active: usize, other: usize) {
 fn go_apart(stage: &Mirrored) {
     let (kiki, lala) = (done(stage.active()), 1 - done(stage.active()));
     let (loser, winner) = (NAMES[kiki], NAMES[lala]);
-    // The other copy is out, and stays out: only one side has what is written now.
+    // The peer stays outdated, so only one side gets the next writes.
     done(stage.cluster.power_off(lala));
     done(stage.await_good(1));
     done(stage.on_disk(kiki, "mkdir sub; echo \"kiki's\" >sub/only-kiki; sync -f ."));
@@ -147,7 +147,7 @@ fn go_apart(stage: &Mirrored) {
         done(stage.said(lala, &all))
     };
     done(stage.told(await_true("a quorum", || Ok(force(&[]).1.contains("TSK-1816")))));
-    // The registry has the lost server as the owner until it counts as lost.
+    // The lost server remains the owner until it is declared dead.
     let forced = || Ok(force(&["--confirm", "may lose data"]).0);
     done(stage.told(await_true("an operator's word", forced)));
     done(stage.told(await_true("the group where it was forced", || Ok(done(stage.active()) == lala))));
@@ -181,12 +181,12 @@ fn go_apart(stage: &Mirrored) {
     let image = saved(stage, kiki);
     assert_eq!(file_in(&image, "/sub/only-kiki"), "kiki's\n", "the loser's file system can be used");
     println!("the loser's file was read from {}", image.display());
-    // And the copy that was overwritten is one to go on from.
+    // The overwritten replica is usable again.
     done(stage.told(stage.cluster.move_to(kiki)));
     assert_eq!(done(stage.on_disk(kiki, "cat only-lala")), "lala's\n");
 }
 
-/// Who said so is kept, and which copies were good then: in the history, and with the disk.
+/// The history and the disk's status record who forced it, and which replicas were in sync then.
 fn is_recorded(stage: &Mirrored, on: usize, winner: &str, loser: &str) {
     let (ok, history) = done(stage.said(on, &["history", DISK]));
     let words = format!("the copy on {winner} is the good one by an operator's word");
@@ -210,9 +210,9 @@ fn saved(stage: &Mirrored, server: usize) -> std::path::PathBuf {
     copy
 }
 
-/// A file of an ext4 image, whose journal is played back first.
+/// Reads a file from an ext4 image, after replaying its journal.
 fn file_in(image: &Path, file: &str) -> String {
-    // It says 1 when it mended something, as playing back a journal is.
+    // Exit code 1 means that it repaired something, which includes a journal replay.
     Command::new("e2fsck").arg("-fy").arg(image).output().unwrap();
     let read = Command::new("debugfs").args(["-R", &format!("cat {file}")]).arg(image).output().unwrap();
     String::from_utf8(read.stdout).unwrap()

@@ -1,6 +1,6 @@
-//! Areas and ports that cannot be used, at a server that comes back: each is refused with its code and
-//! what to do, nothing is changed by it, the service goes on from the other copy, and when it is put in
-//! order the copy is opened by itself. And a disk that is full under a copy.
+//! A returning server has unusable areas or ports. Each is refused with its code and remedy, nothing is
+//! modified, the service continues on the other replica, and the replica reopens automatically once fixed.
+//! Also tests a full disk under a replica.
 
 use std::{
     fs::{self, File},
@@ -28,16 +28,16 @@ use tasuki_tests::{
     turn,
 };
 
-/// Longer than a loaded machine keeps a beat back: nothing here is about times.
+/// Long enough for a loaded host; timing is not under test.
 const DETECT: Duration = Duration::from_secs(4);
 const SOME: usize = 20;
 
-/// Errors have many lines: shown as they are.
+/// Unwraps, printing multi-line errors verbatim.
 fn done<T>(outcome: io::Result<T>) -> T {
     outcome.unwrap_or_else(|error| panic!("{error}"))
 }
 
-/// Nothing that was acknowledged is missing on the disk.
+/// Asserts that every acknowledged write is on the disk.
 fn check(stage: &Mirrored, writer: &Writer) {
     let acknowledged = writer.count();
     let text = done(stage.on_disk(done(stage.active()), "cat ledger"));
@@ -99,7 +99,7 @@ fn c5_what_cannot_be_an_area_is_named_and_left_alone_and_the_service_goes_on() {
     fs::write(&meta, &good).unwrap();
     File::options().write(true).open(&meta).unwrap().write_all_at(&[0xee; 4096], 0).unwrap();
     refused("TSK-1824", "zero the first 10 MB");
-    // Somebody else has the data area. It is looked at before the other one.
+    // Another process has locked the data area, which is checked first.
     let held = Flock::lock(File::open(&data).unwrap(), FlockArg::LockExclusive).unwrap();
     refused("TSK-1821", "stop the processes that use it");
     fs::write(&meta, &good).unwrap();
@@ -112,7 +112,7 @@ fn c5_what_cannot_be_an_area_is_named_and_left_alone_and_the_service_goes_on() {
     refused("TSK-1826", "the same size");
     file.write_all_at(&end, 16 << 20).unwrap();
 
-    // In order again, it is opened by itself and brought up to date.
+    // Once fixed, it is reopened and resynced automatically.
     done(stage.await_whole());
     done(stage.await_lines(&writer, SOME));
     check(&stage, &writer);
@@ -123,8 +123,8 @@ fn c5_what_cannot_be_an_area_is_named_and_left_alone_and_the_service_goes_on() {
     check(&stage, &writer);
 }
 
-/// The copies are equal. A check ends with its node, which a machine without time may take for a dead one:
-/// then it is asked for once more.
+/// Asserts that the replicas are equal. Retries if an overloaded host causes a node restart, which aborts the
+/// verification.
 fn compare(stage: &Mirrored, on: usize) {
     let compared = await_some("a check of the copies", || {
         let (_, text) = stage.said(on, &["mirror", "verify", DISK])?;
@@ -134,8 +134,7 @@ fn compare(stage: &Mirrored, on: usize) {
     assert!(text.contains("no difference"), "{text}");
 }
 
-/// What `mirror detail` counts is what the kernel has counted at the device, unless it was opened anew in
-/// between: then once more.
+/// The counters of `mirror detail` match the kernel's. Retries if the device was reopened in between.
 fn counts(stage: &Mirrored, active: usize) {
     let device = done(stage.on_disk(active, "readlink -f /dev/tasuki/md"));
     let device = device.trim().trim_start_matches("/dev/").to_owned();
@@ -152,7 +151,7 @@ fn counts(stage: &Mirrored, active: usize) {
         Ok::<_, io::Error>((disk["epoch"].clone(), bytes.unwrap_or_default()))
     };
     let counts = await_some("counters of one opening", || {
-        // The service writes all the time: what the one has seen lies between two looks at the other.
+        // The service keeps writing, so one reading must lie between two readings of the other counter.
         let (early, first, late) = (at_device()?, counted()?, at_device()?);
         stage.on_disk(active, "head -c 5000000 /dev/urandom >counted; sync -f .")?;
         let (before, second, after) = (at_device()?, counted()?, at_device()?);
@@ -163,8 +162,8 @@ fn counts(stage: &Mirrored, active: usize) {
     assert!(written >= 5_000_000 && (least..=most).contains(&written));
 }
 
-/// The data areas are made larger under a volume in use, and then the volume, and its file system. A copy
-/// that is opened anew is as large, whatever size a missing file would be made with.
+/// Grows the data areas, the volume and its file system while in use. A reopened replica keeps the new size,
+/// whatever the configured initial size.
 fn grows(stage: &Mirrored, active: usize) {
     let size = |server: usize| done(stage.disk())["copies"][server]["here"]["size"].as_u64();
     let (ok, text) = done(stage.said(active, &["mirror", "resize", DISK]));
@@ -195,7 +194,7 @@ fn grows(stage: &Mirrored, active: usize) {
     done(standby.signal(Signal::SIGKILL));
     let anew = || Ok(stage.cluster.node(1 - active).is_ok_and(|node| node.pid != standby.pid));
     done(stage.told(await_true("a node that started anew", anew)));
-    // That its copy was out may be over before anybody looks.
+    // The replica may be back in sync before the test sees it outdated.
     let was_out = |disk: &Value| disk["generation"].as_u64() > before;
     done(stage.await_disk("a lineage without the standby's copy", was_out));
     done(stage.await_whole());
@@ -216,7 +215,7 @@ impl Small {
         if !mounted.success() {
             return Err(io::Error::other("a small file system cannot be mounted"));
         }
-        // With holes: the space under it is not reserved.
+        // A sparse file, so that no space is reserved.
         File::create(folder.join("data"))?.set_len(u64::from(DISK_MEBIBYTES) << 20)
     }
 }
@@ -251,7 +250,7 @@ fn r27_a_disk_that_is_full_under_its_copy_is_failed_and_the_service_goes_on_thro
     done(stage.told(stage.cluster.move_to(0)));
     let writer = Writer::start(stage.cluster.lab().clone(), stage.cluster.target());
     done(stage.await_lines(&writer, SOME));
-    // More than there is space for: the disk under it says so in the middle.
+    // Write more than fits, so that the backing disk fails midway.
     let fill = "head -c 30000000 /dev/urandom >fill; sync -f .; sha256sum fill";
     let written = done(stage.told(stage.on_disk(0, fill)));
     let failed = |disk: &Value| {
@@ -275,7 +274,7 @@ fn r27_a_disk_that_is_full_under_its_copy_is_failed_and_the_service_goes_on_thro
     drop(small);
 }
 
-/// A failed disk is remembered by a node that starts anew, and is used again when somebody says so.
+/// A disk failure survives a node restart, until an operator re-enables the disk.
 fn comes_back(stage: &Mirrored) {
     let failed = |disk: &Value| {
         let here = &disk["copies"][0]["here"];
@@ -305,7 +304,7 @@ fn comes_back(stage: &Mirrored) {
     done(stage.told(stage.cluster.move_to(0)));
 }
 
-/// A file system in a file, whose writes can be held up.
+/// A file-backed file system whose writes can be frozen.
 struct Held {
     folder: std::path::PathBuf,
     image: std::path::PathBuf,
@@ -332,7 +331,7 @@ impl Held {
 
 impl Drop for Held {
     fn drop(&mut self) {
-        // Whoever waits for it could not be ended otherwise.
+        // Processes blocked on it could not be killed otherwise.
         let _it_may_go_on_already = Command::new("fsfreeze").arg("-u").arg(&self.folder).output();
         let _it_ends_with_its_users = Command::new("umount").arg("-l").arg(&self.folder).status();
         let _it_is_gone_with_its_folder = fs::remove_file(&self.image);

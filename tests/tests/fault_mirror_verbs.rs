@@ -1,6 +1,5 @@
-//! What an operator says of mirrored disks on a running pair, as he says it: a disk is added over data
-//! that somebody may need, copies that are equal are copied all the same, frames are made smaller; and
-//! programs of others use a disk over the network, with certificates of the cluster.
+//! Operator commands for mirrored disks on a running pair: adding a disk over existing data, resyncing equal
+//! replicas, and compression. Also tests third-party NBD clients with the cluster's certificates.
 
 use std::{
     fs, io,
@@ -22,13 +21,13 @@ use tasuki_tests::{
     turn,
 };
 
-/// Longer than a loaded machine keeps a beat back: nothing here is about times.
+/// Long enough for a loaded host; timing is not under test.
 const DETECT: Duration = Duration::from_secs(4);
 const PORT: u16 = 10809;
 /// Near the end of the disk, where its small file system has no data.
 const FREE: u64 = 30 << 20;
 
-/// Errors have many lines: shown as they are.
+/// Unwraps, printing multi-line errors verbatim.
 fn done<T>(outcome: io::Result<T>) -> T {
     outcome.unwrap_or_else(|error| panic!("{error}"))
 }
@@ -69,7 +68,7 @@ fn c5_c21_an_operators_words_on_mirrored_disks_do_what_they_say() {
     create(&stage);
 }
 
-/// C21: where nothing differs, somebody is asked; where nobody is there, it is not done.
+/// A resync of equal replicas needs confirmation, and is refused without it.
 fn nothing_differs(stage: &Mirrored, active: usize) {
     let (ok, said) = done(stage.said(active, &["mirror", "rebuild", DISK]));
     assert!(!ok && said.contains("TSK-1817") && said.contains("--full"), "{said}");
@@ -83,7 +82,7 @@ fn nothing_differs(stage: &Mirrored, active: usize) {
         let mut command = stage.cluster.lab().command(active, "script").unwrap();
         command.args(["-qec", &words, "/dev/null"]).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut child = command.stderr(Stdio::piped()).spawn().unwrap();
-        // It is kept open: its end would be taken for an answer.
+        // Keep stdin open: end of file would count as an answer.
         let mut input = child.stdin.take().unwrap();
         input.write_all(answer.as_bytes()).unwrap();
         let ended = await_some("the end of the command", || child.try_wait());
@@ -99,7 +98,7 @@ fn nothing_differs(stage: &Mirrored, active: usize) {
     done(stage.await_whole());
 }
 
-/// C21 by the commands of CLUSTERPRO, as scripts of that cluster call them, and look for in what they print.
+/// The same through the CLUSTERPRO commands, called and parsed as its users' scripts do.
 fn by_other_names(stage: &Mirrored, active: usize) {
     let commands = stage.areas.path().join("commands").display().to_string();
     let (ok, said) = done(stage.said(active, &["faces", "install", &commands]));
@@ -139,7 +138,7 @@ fn by_other_names(stage: &Mirrored, active: usize) {
     let (code, said) = typed("clpmdctrl -r none");
     assert!(code != Some(0) && said.contains("none"), "{said}");
 
-    // Without the other server its copy is not known, and nobody waits for ever.
+    // Without the peer its replica is unknown, and the command does not hang.
     done(stage.told(stage.cluster.power_off(1 - active)));
     let gone = || Ok(joined(&typed(&format!("clpmdstat -m {DISK}")).1).contains("GRAY"));
     done(stage.told(await_true("the copy that is not known", gone)));
@@ -244,7 +243,7 @@ fn sent(stage: &Mirrored, server: usize) -> u64 {
     line.and_then(|line| line.split_whitespace().nth(8)?.parse().ok()).unwrap()
 }
 
-/// Frames are made smaller from the next opening on after somebody has said so.
+/// Compression applies from the next opening after it is enabled.
 fn presses(stage: &Mirrored) {
     const BYTES: u64 = 6_000_000;
     let write = |name: &str| {
@@ -267,8 +266,7 @@ fn presses(stage: &Mirrored) {
     assert_eq!(same, "equal\n");
 }
 
-/// A second disk, over areas that hold a file system already: refused, and made anew when that is said
-/// twice.
+/// A second disk over areas that hold a file system is refused, unless the overwrite is confirmed.
 fn create(stage: &Mirrored) {
     const NEW: &str = "second";
     let active = done(stage.active());
@@ -321,7 +319,7 @@ fn create(stage: &Mirrored) {
     }
     let (ok, said) = done(stage.said(active, &["group", "stop", GROUP, "--no-wait"]));
     assert!(ok, "{said}");
-    // Its copies are opened anew for that, which takes a moment: it is tried again.
+    // Its replicas take a moment to reopen, so allow retries.
     let again = "on_start_failure={ retries = 1000, failovers = 1, final = \"none\" }";
     let words = ["resource", "modify", NEW, "--attr", "initial_mkfs=force", "--attr", again];
     let (ok, said) = done(stage.said(active, &words));

@@ -1,4 +1,4 @@
-//! What a server finds of itself: a link, a file, an address, and several of these together.
+//! Monitors of a server's own link, file and address, and combinations of them.
 
 use std::{
     fs::{self, OpenOptions},
@@ -14,7 +14,7 @@ use tasuki_tests::{
     turn,
 };
 
-/// Waits until each server says this of a monitor, and returns what the last one has to say of it.
+/// Waits until each server reports its expected monitor state; returns the last server's detail.
 fn await_states(cluster: &Cluster, monitor: &str, wanted: [MonitorState; 3]) -> String {
     let mut seen = String::new();
     let said = await_some(monitor, || {
@@ -56,7 +56,7 @@ fn a_server_finds_what_it_has_lost_and_the_others_do_not() {
     for monitor in ["link", "files", "both"] {
         await_states(&cluster, monitor, [Normal; 3]);
     }
-    // It is the last one that will lose something, so that the group stays.
+    // The faults hit the last server, so that the group stays.
     let (active, _) = cluster.active_and_leader().unwrap();
     assert!(active < 2, "the group is at home");
     let mut home = [Unused; 3];
@@ -81,7 +81,7 @@ fn a_server_finds_what_it_has_lost_and_the_others_do_not() {
     assert_eq!(group.server, SERVERS[active], "nothing was to follow");
 }
 
-/// The monitor looks by itself only once an hour: what is sooner, the kernel has told.
+/// The monitor's interval is an hour, so any earlier reaction comes from a kernel notification.
 #[test]
 fn a_lost_carrier_is_acted_on_when_the_kernel_tells_of_it() {
     const ROUNDS: usize = 9;
@@ -113,7 +113,7 @@ fn a_lost_carrier_is_acted_on_when_the_kernel_tells_of_it() {
     )
     .unwrap();
     let cluster = cluster.form().unwrap();
-    // One group can run on one server only, so the cluster is never whole.
+    // One group can run on one server only, so the cluster never reports full redundancy.
     cluster.await_servers().unwrap();
     let noted = |word: &str| {
         let notes = fs::read_to_string(&notes).unwrap_or_default();
@@ -138,7 +138,7 @@ fn a_lost_carrier_is_acted_on_when_the_kernel_tells_of_it() {
     let mut watching = cluster.lab().command(0, program().unwrap()).unwrap();
     watching.arg("--data").arg(cluster.data(0)).args(["event", "watch", "--json"]);
     let mut watching = watching.stdout(fs::File::create(&events).unwrap()).spawn().unwrap();
-    // When its stop was ordered: how long that takes is the program's matter.
+    // Measure until the stop is requested; its duration depends on the program.
     let acted = |since: u128| {
         let events = fs::read_to_string(&events).unwrap_or_default();
         let stops =
@@ -146,7 +146,7 @@ fn a_lost_carrier_is_acted_on_when_the_kernel_tells_of_it() {
         let at = |line: &str| line.split_once("\"at\":")?.1.split_once(',')?.0.parse::<u128>().ok();
         stops.filter_map(at).find(|at| *at >= since)
     };
-    // Another round each time, until the first one of which the events are heard.
+    // Repeat until a round's events are received.
     let mut took = Vec::new();
     for round in 1.. {
         said(MonitorState::Normal);
@@ -168,7 +168,7 @@ fn a_lost_carrier_is_acted_on_when_the_kernel_tells_of_it() {
     watching.kill().unwrap();
     watching.wait().unwrap();
 
-    // Lost while the program still starts: that is acted on once it has.
+    // A loss during the program's start is handled once it has started.
     said(MonitorState::Normal);
     let stops = noted("stop");
     await_true("its start", || Ok(noted("start") == stops + 1)).unwrap();

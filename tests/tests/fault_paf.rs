@@ -1,5 +1,5 @@
-//! PostgreSQL under the agent of PAF, unchanged: crashes are recovered where they happen, and whoever has most of a lost
-//! server's data is promoted.
+//! PostgreSQL under the unmodified PAF agent: crashes are recovered in place, and after a server loss the
+//! most advanced replica is promoted.
 
 use std::{fs, os::unix::fs::PermissionsExt as _, path::Path, process::Command, time::Duration};
 
@@ -142,7 +142,7 @@ END
         found.unwrap_or_else(|error| panic!("{error}\n{}", self.cluster.last_words(60)))
     }
 
-    /// Waits until so many others follow the promoted one, and its agent has said what it thinks of them.
+    /// Waits until `by` replicas follow the primary and its agent has scored them.
     fn followed(&self, promoted: usize, by: usize) {
         let streaming = "select count(*) from pg_stat_replication where state = 'streaming'";
         self.until("databases that follow", promoted, streaming, &by.to_string());
@@ -198,14 +198,14 @@ fn a_database_under_paf_is_recovered_in_place_moves_and_survives_its_server() {
     }
     let all = Databases::new();
     let sum = "select sum(n) from t";
-    // The agent has whoever is furthest promoted; the copies replay a little more than the first one has.
+    // The agent promotes the most advanced instance; the replicas replay slightly more than the first has.
     let first = all.promoted();
     let [second, third] = [(first + 1) % 3, (first + 2) % 3];
     all.followed(first, 2);
     all.must(first, "create table t (n int); insert into t values (1)");
     (0..3).for_each(|server| all.until("the row", server, sum, "1"));
 
-    // Both kinds of crash: nobody else takes over, and nothing is lost.
+    // Neither kind of crash causes a failover or data loss.
     all.crash(first);
     all.until("its recovery", first, "select pg_is_in_recovery()", "f");
     assert_eq!(all.promoted(), first);
@@ -217,7 +217,7 @@ fn a_database_under_paf_is_recovered_in_place_moves_and_survives_its_server() {
     all.until("the row", second, sum, "11");
     all.followed(first, 2);
 
-    // A move to one that does not get the last data is refused by the agent, and the role goes back.
+    // The agent refuses a switchover to a lagging replica, and the role returns.
     let receiver = all.must(third, "select pid from pg_stat_wal_receiver");
     all.signal(third, "-STOP", &receiver);
     all.hand_over(third);
@@ -225,7 +225,7 @@ fn a_database_under_paf_is_recovered_in_place_moves_and_survives_its_server() {
     assert_eq!(all.promoted(), first);
     all.followed(first, 2);
 
-    // A planned move: the one before follows.
+    // A switchover: the old primary becomes a replica.
     all.hand_over(second);
     assert_eq!(all.promoted(), second);
     all.followed(second, 2);
@@ -244,7 +244,7 @@ fn a_database_under_paf_is_recovered_in_place_moves_and_survives_its_server() {
     all.until("the row", first, sum, "1111");
     all.must(third, "insert into t values (10000)");
 
-    // What has crashed as the promoted one may have what nobody else has: its agent refuses it until it is a copy again.
+    // A crashed primary may have diverged, so its agent refuses it until it is rebuilt as a replica.
     all.cluster.power_on(second).unwrap();
     let refused = await_true("its refusal", || {
         let shown = all.cluster.tasuki(third, &["resource", "status", "pg", "--format", "full"])?;

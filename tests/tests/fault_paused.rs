@@ -1,5 +1,4 @@
-//! Servers on real hosts that get no time: starved of the processor, or frozen for longer than their
-//! lease and thawed after another one has taken over.
+//! Lab servers that are starved of CPU, or frozen for longer than their lease and thawed after a takeover.
 
 use std::{
     collections::BTreeMap,
@@ -31,8 +30,7 @@ fn possible(tools: &[&str]) -> bool {
     why.is_none()
 }
 
-/// A service that hands what it is sent to what all servers share, with the ownership that it was
-/// started under, and answers what that says.
+/// A service that forwards each request, with its ownership epoch, to the shared store and returns the reply.
 const SERVICE: &str = r#"
 import os, socket, sys
 shared, address = sys.argv[1], sys.argv[2]
@@ -53,9 +51,8 @@ while True:
             pass
 "#;
 
-/// What all servers share: keeps every line, a number and the ownership that it came from. When it
-/// `checks`, it refuses what is older than what it has seen, as a resource with fencing tokens does.
-/// It is no part of any server: a lock in a file would stay with a server that is frozen.
+/// A shared store that records each number with its epoch. With `checks` it rejects older epochs, like a
+/// resource with fencing tokens. It runs outside the servers, because a frozen server would keep a file lock.
 #[derive(Clone)]
 struct Shared {
     lines: Arc<Mutex<Vec<(u64, u64)>>>,
@@ -102,7 +99,7 @@ impl Shared {
         self.lines.lock().unwrap().len()
     }
 
-    /// The ownership that the last line came from.
+    /// The epoch of the last line.
     fn last(&self) -> Option<u64> {
         self.lines.lock().unwrap().last().map(|(_, epoch)| *epoch)
     }
@@ -129,7 +126,7 @@ fn count(target: SocketAddr, stop: &AtomicBool) -> u64 {
     number - 1
 }
 
-/// Lines of an older ownership after one of a newer.
+/// Counts lines of an older epoch that follow a line of a newer one.
 fn interleaved(lines: &[(u64, u64)]) -> usize {
     let mut newest = 0;
     let late = lines.iter().filter(|(_, epoch)| {
@@ -139,8 +136,8 @@ fn interleaved(lines: &[(u64, u64)]) -> usize {
     late.count()
 }
 
-/// `silent`: its kernel answers nobody either, as a paused virtual machine; else it goes on to answer
-/// for the address, and to take connections that nobody serves.
+/// With `silent`, the frozen server's kernel is silent too, as in a paused virtual machine. Otherwise it
+/// still answers for the address and accepts connections that are never served.
 fn frozen_and_thawed(checks: bool, silent: bool) -> Vec<(u64, u64)> {
     let folder = tempfile::tempdir().unwrap();
     let (script, socket) = (folder.path().join("service.py"), folder.path().join("shared"));
@@ -200,8 +197,7 @@ fn frozen_and_thawed(checks: bool, silent: bool) -> Vec<(u64, u64)> {
     lines
 }
 
-/// R36: a shared resource that refuses what is older than what it has seen sees nothing of the old
-/// owner any more.
+/// R36: a shared resource that checks fencing tokens accepts nothing more from the old owner.
 #[test]
 fn r36_what_a_frozen_owner_had_begun_does_not_come_between_after_its_thaw() {
     let _turn = turn::beside();
@@ -211,7 +207,7 @@ fn r36_what_a_frozen_owner_had_begun_does_not_come_between_after_its_thaw() {
     }
 }
 
-/// R36 says what cannot be promised without that, and without a fence: measured, not asserted.
+/// Without fencing tokens or fencing, R36 makes no promise: measured, not asserted.
 #[test]
 #[ignore = "a measurement: just pictures"]
 fn what_a_frozen_owner_still_writes_where_nobody_checks() {
@@ -244,7 +240,7 @@ fn cores() -> usize {
     std::thread::available_parallelism().unwrap().get()
 }
 
-/// A group on every server, and everything of Tasuki started with the least share of the processor.
+/// A group on every server, with Tasuki started at the lowest CPU priority.
 fn unimportant(detect: Duration) -> Cluster {
     let make = Make::with_detect(detect).unwrap();
     Cluster::start(Make { groups: Groups::OnEveryServer, nice: 19, ..make }).unwrap()
@@ -272,8 +268,7 @@ fn lives_beside(
     Ok((before == after, last - term))
 }
 
-/// What Tasuki asks of the kernel by itself is enough, with the default `detect`, however little its
-/// starter gave it.
+/// With the default `detect`, the priority that Tasuki requests is enough, however low it was started.
 #[test]
 fn servers_that_were_started_as_unimportant_are_not_taken_for_lost_on_busy_cores() {
     let _turn = turn::beside();
@@ -288,7 +283,7 @@ fn servers_that_were_started_as_unimportant_are_not_taken_for_lost_on_busy_cores
     assert!(lived, "a server was taken for lost\n{}", cluster.last_words(40));
 }
 
-/// Ordinary scheduling and the least share for every thread of Tasuki on a server, whatever it asked for.
+/// Forces normal scheduling and the lowest priority on every Tasuki thread of a server.
 fn starve(cluster: &Cluster, server: usize) {
     for process in cluster.lab().processes(server, &["tasuki"]).unwrap() {
         let pid = process.pid.to_string();
@@ -303,7 +298,7 @@ fn starve(cluster: &Cluster, server: usize) {
     }
 }
 
-/// Where the kernel permits none of what Tasuki asks for: which `detect` is long enough then.
+/// Finds the shortest safe `detect` when the kernel grants no priority.
 #[test]
 #[ignore = "a measurement of minutes: just pictures"]
 fn the_shortest_detect_that_survives_the_least_share_of_busy_cores() {

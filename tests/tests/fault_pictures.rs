@@ -1,10 +1,10 @@
-//! Clusters on real hosts fall apart in every way there is: parts with and without the leader, one
-//! way only, not transitively. Asserted: never two owners of a group, what has a quorum goes on
-//! without noticing, what has none stops, one sick server is put aside and the rest is never shaken,
-//! and all heals without a hand. Times are printed as a table, never asserted.
+//! Partitions lab clusters in every pattern: with and without the leader, one-way and non-transitive. Asserts
+//! that no group has two owners, that the side with a quorum is undisturbed, that a side without one stops,
+//! that one faulty server is excluded without affecting the rest, and that the cluster recovers unaided.
+//! Times are printed, not asserted.
 //!
-//! A part of the pictures by default; all of them with `--ignored` (`just pictures`), or those whose
-//! drawings `TASUKI_PICTURES` names, separated by commas. `TASUKI_DETECT`: the knob in milliseconds.
+//! Runs a subset by default, all patterns with `--ignored` (`just pictures`), or the comma-separated diagrams
+//! in `TASUKI_PICTURES`. `TASUKI_DETECT` sets `detect` in milliseconds.
 
 use std::{
     fs,
@@ -35,7 +35,7 @@ fn make(servers: usize) -> Make {
     Make { servers, groups: Groups::OnEveryServer, ..make }
 }
 
-/// One cluster suffers all of them in turn: that it is as good as new each time is part of the test.
+/// One cluster takes all patterns in turn, which also tests that it recovers fully each time.
 fn suffer(make: Make, pictures: Vec<Picture>) {
     let cluster = Cluster::start(make).unwrap();
     println!("{} servers formed in {:?}", cluster.size(), cluster.formation().all);
@@ -59,7 +59,7 @@ fn suffer_on(cluster: &Cluster, pictures: Vec<Picture>) {
     assert!(failed.is_empty(), "{failed:?}");
 }
 
-/// The telling ones.
+/// Selects the most informative patterns.
 fn some(all: Vec<Picture>, drawings: &[&str]) -> Vec<Picture> {
     let some: Vec<Picture> = all.into_iter().filter(|it| drawings.contains(&it.name.as_str())).collect();
     assert_eq!(some.len(), drawings.len());
@@ -130,7 +130,7 @@ fn five_servers_fall_apart() {
     }
 }
 
-/// The process of the service on a server, and whether it stands still.
+/// The service's pid on a server, and whether it is frozen.
 fn service(cluster: &Cluster, server: usize) -> Option<(i32, bool)> {
     let found = cluster.lab().processes(server, &["tasuki", "__demo-http"]).ok()?.pop()?;
     let group = format!("{}.web-{}", Cluster::group_of(server), cluster.lab().name(server));
@@ -139,9 +139,8 @@ fn service(cluster: &Cluster, server: usize) -> Option<(i32, bool)> {
     Some((found.pid, still))
 }
 
-/// `on_quorum_loss = "freeze"`: nobody has a quorum, everything stands still, and goes on as the same
-/// processes; one of three is cut off, and what stood still there is ended, because another server
-/// has owned it meanwhile.
+/// `on_quorum_loss = "freeze"`: without any quorum, all processes freeze and later resume. If only one of
+/// three is cut off, its frozen processes are killed, because another server has owned the group meanwhile.
 #[test]
 fn frozen_groups_go_on_where_they_stood_unless_somebody_else_owned_them() {
     let _turn = turn::beside();
@@ -159,7 +158,7 @@ fn frozen_groups_go_on_where_they_stood_unless_somebody_else_owned_them() {
     cluster.lab().part(&Picture::split("L | B | C").placed(&[0, 1, 2])).unwrap();
     await_true("that everything stands still", || Ok(all(true) == before)).unwrap();
     cluster.lab().part(&[]).unwrap();
-    // The registry takes them for online all the time: it was told nothing else.
+    // The registry shows them as online throughout, because it got no other report.
     await_true("that the same processes go on", || Ok(all(false) == before)).unwrap();
     cluster.await_whole().unwrap();
 

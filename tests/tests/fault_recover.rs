@@ -1,5 +1,5 @@
-//! One server is left, and the others never come back: `tasuki cluster recover`, from one of two with a mirrored disk,
-//! of three and of five; then back to a full cluster, and a lost server that wakes up after all.
+//! `tasuki cluster recover` on the only survivor of two servers (with a mirrored disk), of three and of five.
+//! The cluster is then rebuilt, and a lost server returns after all.
 
 use std::{
     fs, io,
@@ -17,11 +17,11 @@ use tasuki_tests::{
     turn,
 };
 
-/// So many lines show that the service runs.
+/// Enough lines to show that the service runs.
 const SOME: usize = 20;
 const DETECT: Duration = Duration::from_secs(2);
 
-/// Errors have many lines: shown as they are.
+/// Unwraps, printing multi-line errors verbatim.
 fn done<T>(outcome: io::Result<T>) -> T {
     outcome.unwrap_or_else(|error| panic!("{error}"))
 }
@@ -40,7 +40,7 @@ fn refused(cluster: &Cluster, server: usize, words: &[&str], parts: &[&str]) {
     }
 }
 
-/// As `systemctl stop tasuki`: asked once.
+/// Sends one stop signal, as `systemctl stop tasuki` does.
 fn stop(cluster: &Cluster, server: usize) {
     let began = Instant::now();
     cluster.guard(server).unwrap().signal(Signal::SIGTERM).unwrap();
@@ -48,7 +48,7 @@ fn stop(cluster: &Cluster, server: usize) {
     println!("stopped without a quorum within {:.1} s", began.elapsed().as_secs_f64());
 }
 
-/// All but `left` have lost their power for good: what its operator types.
+/// The operator's commands after all servers but `left` are lost for good.
 fn recover(cluster: &Cluster, left: usize) {
     let lost: Vec<&str> = (0..cluster.size()).filter(|one| *one != left).map(|one| NAMES[one]).collect();
     let names = lost.join(",");
@@ -73,7 +73,7 @@ fn recover(cluster: &Cluster, left: usize) {
     online.unwrap_or_else(|error| panic!("{error}\n{}", cluster.last_words(60)));
 }
 
-/// One that was given up has its power back, and is told what to do.
+/// An abandoned server boots again and reports what the operator must do.
 fn wakes_up(cluster: &Cluster, server: usize) {
     done(cluster.power_on(server));
     let told = await_true("word that it was given up", || {
@@ -83,7 +83,7 @@ fn wakes_up(cluster: &Cluster, server: usize) {
     done(cluster.power_off(server));
 }
 
-/// The usual commands, after its data folder was erased.
+/// Rejoins a server after erasing its data directory.
 fn joins_anew(cluster: &Cluster, left: usize, server: usize) {
     fs::remove_dir_all(cluster.data(server)).unwrap();
     done(cluster.lab().power_on(server));
@@ -156,7 +156,7 @@ fn one_of_two_goes_on_with_everything_that_was_acknowledged() {
     nothing_is_missing("recovered");
 
     wakes_up(&stage.cluster, lost);
-    // As docs/recovery.md says: its copy is of the old registry.
+    // As in docs/recovery.md: its replica belongs to the old cluster ID.
     let area = fs::OpenOptions::new().write(true).open(stage.place(lost, "meta")).unwrap();
     io::copy(&mut io::Read::take(io::repeat(0), 10_000_000), &mut &area).unwrap();
     joins_anew(&stage.cluster, left, lost);

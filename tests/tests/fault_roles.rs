@@ -1,4 +1,4 @@
-//! Agents whose instances have roles: one is promoted where the cluster says, or all are.
+//! Promotable agents, with one promoted instance or all.
 
 use std::{
     fs,
@@ -17,7 +17,7 @@ use tasuki_tests::{
 
 const ADDRESS: &str = "10.77.0.240";
 
-/// What a server's programs know each server's name by.
+/// A hosts file with the servers' names.
 fn names(folder: &Path) -> PathBuf {
     let address = |(number, server)| format!("{} {server}\n", Network::Interconnect.address(number));
     let servers: String = SERVERS.iter().enumerate().map(address).collect();
@@ -26,7 +26,7 @@ fn names(folder: &Path) -> PathBuf {
     names
 }
 
-/// What a server sees at `at` from now on, and the others don't.
+/// Mounts `what` at `at` on one server only.
 fn show(cluster: &Cluster, server: usize, what: &Path, at: &str) {
     let bound = cluster.lab().run(server, &["mount", "--bind", &what.display().to_string(), at]).unwrap();
     assert!(bound.status.success(), "{}", String::from_utf8_lossy(&bound.stderr));
@@ -134,8 +134,7 @@ fn a_redis_is_promoted_where_the_cluster_says_and_the_others_follow_it() {
     assert_eq!(redis(second, &["set", "k", "two"]).as_deref(), Some("OK"));
     await_value(&[3 - first - second], "two");
 
-    // It comes back as one of those that follow, and takes the role over when an operator says so: not before it is
-    // ready for that.
+    // It returns as a replica, and is promoted on request, but not before it is ready.
     cluster.power_on(first).unwrap();
     know(&cluster, first, &names);
     await_value(&[first], "two");
@@ -265,7 +264,7 @@ fn a_replica_of_a_database_is_promoted_when_the_server_with_the_first_is_lost() 
     await_answer(first, "select state from pg_stat_replication", "streaming");
     assert!(sql(first, "create table t (n int); insert into t values (7)").is_some());
     await_answer(second, "select n from t", "7");
-    // The agent there has said by now that the other one may take its place.
+    // By now the agent has scored the replica as promotable.
     let noted = await_some("the replica's score", || {
         let shown = cluster.tasuki(2, &["registry", "get", "notes/master-pg"])?;
         let shown = String::from_utf8_lossy(&shown.stdout).into_owned();

@@ -1,6 +1,5 @@
-//! Three real servers share a disk, and an outlet that can turn each of them off. Whoever is lost is off before
-//! another one mounts the disk; nothing that a client outside was told is written is missing, and the disk is
-//! never mounted on two servers (C4, R37).
+//! Three real servers share a disk and a power switch for fencing. A lost server is off before another mounts
+//! the disk, no acknowledged write is missing, and the disk is never mounted twice (R37).
 
 use std::{
     fs,
@@ -22,7 +21,7 @@ use tasuki_tests::{
     turn,
 };
 
-/// Where it is asked: the test turns servers off, as an outlet does, which is no part of any of them.
+/// The fencing script. It asks the test, which acts as an external power switch.
 const OUTLET: &str = r#"#!/bin/sh
 cd "$(dirname "$0")" || exit 1
 case $1 in
@@ -31,11 +30,11 @@ status) [ ! -e "$2.off" ] || exit 2 ;;
 *) exit 1 ;;
 esac
 "#;
-/// So many lines show that the service runs.
+/// Enough lines to show that the service runs.
 const SOME: usize = 20;
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// Turns servers off when the outlet is asked to, and looks all the time who has the disk.
+/// Powers servers off on request, and continuously scans for mounts of the disk.
 struct Outside {
     end: Arc<AtomicBool>,
     /// The server that alone had the disk mounted in the latest scan.
@@ -173,7 +172,7 @@ mount = "{mounted}"
     assert_ne!(goes_on("power lost", began), lost);
     returns(lost);
 
-    // It runs on, and nobody hears it.
+    // It keeps running, but is isolated.
     let lost = active();
     let began = Instant::now();
     cluster.lab().cut(lost, &Network::ALL).unwrap();

@@ -1,11 +1,10 @@
-//! Two servers and a voting witness are brought to a newer version one after the other, while a client
-//! outside asks for the service: it is moved once, by hand, and never missed otherwise. What only the
-//! newer version can read stays out of the registry until all of them have it, and a server that goes
-//! back to the older version afterwards says why it does not start.
+//! A rolling upgrade of two servers and a voting witness while an external client polls the service, whose
+//! only interruption is one switchover. New registry entries are refused until all members are upgraded, and
+//! a server that is then downgraded reports why it cannot start.
 //!
-//! The older version is this program, held back at the first level of the registry; or, with
-//! `TASUKI_OLDER_PROGRAM`, another program that knows no more (`just upgrade` builds both).
-//! Times are printed, never asserted. `TASUKI_DETECT` is the knob in milliseconds.
+//! The older version is this binary held at the first feature level, or the binary in `TASUKI_OLDER_PROGRAM`
+//! (`just upgrade` builds both). Times are printed, not asserted. `TASUKI_DETECT` sets `detect` in
+//! milliseconds.
 
 use std::{
     collections::BTreeSet,
@@ -23,7 +22,7 @@ use tasuki_tests::{
     turn,
 };
 
-/// What an operator says, and only the newer version can read.
+/// An operator's reason, which only the newer version can store.
 const WORDS: &str = "the disks are replaced on Monday";
 
 struct Versions {
@@ -62,7 +61,7 @@ fn start(cluster: &Cluster, at: usize, version: &Version) {
     cluster.await_whole().unwrap();
 }
 
-/// The operator's own words are refused, with a code and the members that are missing.
+/// A reason is refused, with a code and the members that are not upgraded.
 fn words_are_refused(cluster: &Cluster, missing: &[&str]) {
     for (at, server) in NAMES.iter().enumerate().take(cluster.size()) {
         let said = cluster.tasuki(at, &["group", "stop", GROUP, "--because", WORDS]).unwrap();
@@ -89,7 +88,7 @@ fn members_are_replaced_one_by_one_and_the_service_moves_once() {
         println!("skipped, because {why}");
         return;
     }
-    // Patient: that nothing but the one move happens is asserted, also where other tests take the processors.
+    // A long `detect`, so that the single move can be asserted on a busy host.
     let detect = env::var("TASUKI_DETECT").map_or(5000, |text| text.parse().unwrap());
     let Versions { older, newer } = versions();
     let mut make = Make::with_detect(Duration::from_millis(detect)).unwrap();
@@ -108,7 +107,7 @@ fn members_are_replaced_one_by_one_and_the_service_moves_once() {
     let first = client.wait_for(LIMIT, |_| true).unwrap().outcome.unwrap();
     assert_eq!(first.server, NAMES[active]);
 
-    // The one that runs nothing first.
+    // Upgrade the passive server first.
     let began = Instant::now();
     stop(&cluster, standby);
     start(&cluster, standby, &newer);
@@ -124,7 +123,7 @@ fn members_are_replaced_one_by_one_and_the_service_moves_once() {
     // Then the one that runs the service: its groups move, once.
     let began = Instant::now();
     stop(&cluster, active);
-    // One that is back before the others have placed its groups may get them again: it is a good place.
+    // A server that returns before its groups are placed may get them again.
     let there = client.wait_for(LIMIT, |answer| answer.server == NAMES[standby]).unwrap();
     let moved = there.outcome.clone().unwrap();
     start(&cluster, active, &newer);
@@ -151,7 +150,7 @@ fn members_are_replaced_one_by_one_and_the_service_moves_once() {
     let both = BTreeSet::from([(first.server.clone(), first.pid), (moved.server.clone(), moved.pid)]);
     assert_eq!(instances, both, "the service was moved once, and never restarted otherwise");
     assert_eq!(history.overlaps().len(), 0, "two answered at a time: {:?}", history.overlaps());
-    // Nobody was sent away but while the service moved. What was merely given up is the machine's speed.
+    // Requests were refused only during the move. Timeouts reflect the host's speed.
     let sent_away: Vec<_> = history.samples().iter().filter(|sample| sample.refused()).collect();
     let otherwise: Vec<_> =
         sent_away.iter().filter(|sample| sample.ended < began || sample.asked > there.ended).collect();
@@ -165,7 +164,7 @@ fn members_are_replaced_one_by_one_and_the_service_moves_once() {
         history.failed() - sent_away.len()
     );
 
-    // Now the words are written, and every member reads them.
+    // Now the reason is stored, and every member reads it.
     let said = cluster.tasuki(active, &["group", "move", GROUP, "--because", WORDS]).unwrap();
     assert!(said.status.success(), "{}", String::from_utf8_lossy(&said.stderr));
     await_true("the words on both servers", || Ok(said_anywhere(&cluster))).unwrap();
@@ -174,7 +173,7 @@ fn members_are_replaced_one_by_one_and_the_service_moves_once() {
     goes_not_back(&cluster, standby, &older, &newer);
 }
 
-/// The older version does not start on what the newer one has written, and says so; the service stays.
+/// The older version refuses the newer one's data and reports why; the service keeps running.
 fn goes_not_back(cluster: &Cluster, at: usize, older: &Version, newer: &Version) {
     let client = Client::start(cluster.lab().client(), cluster.target(), Pace::default()).unwrap();
     let before = client.wait_for(LIMIT, |_| true).unwrap().outcome.unwrap();

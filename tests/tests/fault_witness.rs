@@ -1,7 +1,7 @@
-//! Two real servers and a witness lose power and cables, while a client outside asks for the
-//! service: it comes back as with three servers. The witness itself is lost, and nobody notices.
+//! Two real servers and a witness lose power and links while an external client polls the service, which
+//! recovers as with three servers. Losing the witness causes no outage.
 //!
-//! Times are printed, never asserted. `TASUKI_DETECT` is the knob in milliseconds.
+//! Times are printed, not asserted. `TASUKI_DETECT` sets `detect` in milliseconds.
 
 use std::{
     env, thread,
@@ -26,7 +26,7 @@ fn detect() -> Duration {
 fn suffer_all(cluster: &Cluster, what: &str) {
     for fault in SUFFERED {
         if fault == (Fault::PowerLost { leads: false }) {
-            // The group goes where nobody leads.
+            // Move the group to a follower.
             let (_, leader) = cluster.active_and_leader().unwrap();
             cluster.move_to((leader + 1) % cluster.size()).unwrap();
             cluster.await_whole().unwrap();
@@ -36,7 +36,7 @@ fn suffer_all(cluster: &Cluster, what: &str) {
     }
 }
 
-/// The service goes on when the witness is lost, and the servers say that they miss it.
+/// The service survives the loss of the witness, and the servers report it.
 fn lose_the_witness(cluster: &Cluster, witness: &mut Witness<'_>, what: &str) {
     let client = Client::start(cluster.lab().client(), cluster.target(), Pace::default()).unwrap();
     let before = client.wait_for(LIMIT, |_| true).unwrap().outcome.unwrap();

@@ -1,5 +1,5 @@
-//! Hosts in network namespaces, which lose processes, cables and power; needs root. One program, one file a
-//! subject: `cargo test -p tasuki-tests --test hosts fault_witness` runs one file's.
+//! Fault tests on hosts in network namespaces; needs root. One file per subject: `cargo test -p tasuki-tests
+//! --test hosts fault_witness` runs one.
 
 #![allow(clippy::unwrap_used)]
 

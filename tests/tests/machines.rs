@@ -1,4 +1,4 @@
-//! Virtual machines (`tests/vm`): one program, one file a subject.
+//! Tests in virtual machines (`tests/vm`), one file per subject.
 
 #![allow(clippy::unwrap_used)]
 

@@ -1,15 +1,13 @@
-//! PostgreSQL on ext4 on a mirrored disk, under pgbench: several clients outside, which write down every
-//! transaction whose commit they were told of. The active server loses its power at a random moment,
-//! again and again. Each time the other one's file system has only its journal to play back, the database
-//! starts without a complaint, and every transaction that was written down is there, with balances that
-//! agree. In the end both copies are compared, and every page of the database on each is checked.
+//! PostgreSQL on ext4 on a mirrored disk, under pgbench clients that record every acknowledged commit. The
+//! active server repeatedly loses power at a random moment. Each time, the peer's file system needs only a
+//! journal replay, the database starts cleanly, every recorded transaction is present, and the balances
+//! agree. Finally the replicas are compared and every database page on each is checked.
 //!
-//! A server here is a machine of namespaces: its power loss ends all its processes at once, and the
-//! host's page cache survives it. What a disk itself loses is proved elsewhere (`vm_power.rs`, with real
-//! devices, and `node/volume/tests/path_walks.rs`).
+//! The servers are namespaces: a power loss kills their processes, but the host's page cache survives.
+//! `vm_power.rs` and `node/volume/tests/path_walks.rs` cover the loss of unflushed data.
 //!
-//! `TASUKI_KILLS` says how often (3 by default; `just mirror-postgres` does 30), `TASUKI_SEED` when and
-//! what, `TASUKI_DETECT` is the knob in milliseconds. Times are printed, never asserted.
+//! `TASUKI_KILLS` is the number of power losses (3; 30 in `just mirror-postgres`), `TASUKI_SEED` the random
+//! seed, and `TASUKI_DETECT` sets `detect` in milliseconds. Times are printed, not asserted.
 
 use std::{
     env, fs, io,
@@ -33,7 +31,7 @@ use tasuki_tests::{
 /// So many commits show that the database works.
 const SOME: usize = 30;
 const LIMIT: Duration = Duration::from_secs(180);
-/// The power goes within this time after both copies are good, in milliseconds.
+/// The maximum delay from in-sync replicas to the power loss, in milliseconds.
 const WITHIN: u64 = 3000;
 
 /// The folder of the server's programs.
@@ -94,7 +92,7 @@ exec $as "$bin/postgres" -D "$data" 2>"{folder}/starts/$(date +%s.%N)"
     Ok(path)
 }
 
-/// What the database wrote at each start, the first one first.
+/// The database's log of each start, oldest first.
 fn starts(folder: &Path) -> Vec<String> {
     let all = fs::read_dir(folder.join("starts")).unwrap().map(|entry| entry.unwrap().path());
     let mut all: Vec<PathBuf> = all.collect();
@@ -102,12 +100,12 @@ fn starts(folder: &Path) -> Vec<String> {
     all.iter().map(|path| fs::read_to_string(path).unwrap()).collect()
 }
 
-/// After a crash it has played back its log and is ready; it has complained of nothing.
+/// Asserts that crash recovery completed without errors.
 fn is_clean(start: &str) {
     let said = |words: &str| start.contains(words);
     assert!(said("automatic recovery in progress") && said("is ready to accept connections"), "{start}");
     for line in start.lines() {
-        // What clients are told that come too early, or go.
+        // Messages about clients that connect too early or disconnect.
         let refuses = line.contains("FATAL:")
             && ["the database system is", "client"].iter().any(|it| line.contains(it));
         let bad = [
@@ -123,8 +121,8 @@ fn is_clean(start: &str) {
     }
 }
 
-/// What the file system's check said on a server after its log was so long: a journal that was played
-/// back, files that were open when they were deleted, and nothing else.
+/// The fsck output after offset `before` of a server's log. Only a journal replay and orphaned inodes are
+/// acceptable.
 fn file_system(stage: &Mirrored, server: usize, before: usize) -> String {
     let log = fs::read(stage.cluster.log(server)).unwrap();
     let log = String::from_utf8_lossy(&log[before.min(log.len())..]).into_owned();
@@ -191,7 +189,7 @@ fn every_commit_that_was_seen_survives_the_loss_of_the_active_server() {
         stage.cluster.power_off(lost).unwrap();
         let outage = done(stage.told(bench.wait_for(SOME, LIMIT)));
         outages.push(outage);
-        // One that was cut off itself, as a loaded machine may end a node, says nothing.
+        // Ignore a start that was itself interrupted, as can happen on a loaded host.
         let since = starts(tools.path()).split_off(known);
         is_clean(since.last().unwrap());
         let checked = file_system(&stage, other, usize::try_from(log).unwrap());
@@ -226,7 +224,7 @@ fn every_commit_that_was_seen_survives_the_loss_of_the_active_server() {
     both_copies(&stage, &bin);
 }
 
-/// Tries again what a database that has just begun, or has just been lost, refuses.
+/// Retries while the database is starting or failing over.
 fn await_ready<T>(stage: &Mirrored, mut what: impl FnMut() -> io::Result<T>) -> io::Result<T> {
     let (began, mut said) = (Instant::now(), None);
     let tried = await_some("an answer of the database", || match what() {

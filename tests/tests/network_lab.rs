@@ -1,4 +1,4 @@
-//! The laboratory's own tests: what measures outages and overlaps must be right first.
+//! Tests of the lab itself, including its measurement of outages and overlaps.
 
 use std::{
     io::{Read, Write},
@@ -74,7 +74,7 @@ fn announce(lab: &Lab, server: usize, address: &str) {
         server,
         &format!("addr add {address} dev public{}\n", if address.contains(':') { " nodad" } else { "" }),
     );
-    // In place of an announcement: the client forgets where it was.
+    // Flush the client's neighbour cache instead of announcing the address.
     lab.client().ip("neigh flush dev eth0\n").unwrap();
 }
 
@@ -86,7 +86,7 @@ fn read(lab: &Lab, server: usize, path: &str) -> String {
 fn an_outage_and_a_hand_over_are_measured_as_they_were_made() {
     let _turn = turn::alone();
     let Some(lab) = lab(&["kiki", "lala"]) else { return };
-    // One pair for both rounds: what ends with its machine still has the port a little longer.
+    // Reuse the services for both rounds: a killed one keeps its port for a moment.
     let _services = [serve(&lab, 0), serve(&lab, 1)];
     for (address, prefix) in [(floating_v4(0).into(), 24), (std::net::IpAddr::from(floating_v6(0)), 64)] {
         let text = format!("{address}/{prefix}");

@@ -1,5 +1,5 @@
-//! That whatever looks like a test is one: cargo is told where tests are, so a file that nobody names, or a
-//! test in a program that says it has none, would never run and never fail.
+//! Every test is actually run. Test targets are declared explicitly, so an undeclared file, or a test in a
+//! target with `test = false`, would be skipped silently.
 
 use std::{
     fs,
@@ -22,7 +22,7 @@ fn has_tests(text: &str) -> bool {
     })
 }
 
-/// Examples in comments that would be run: whoever writes none of a language writes Rust.
+/// Counts doctests. A code block without a language is Rust.
 fn examples(text: &str) -> usize {
     let comment = |line: &str| {
         let line = line.trim_start();

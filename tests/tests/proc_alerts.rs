@@ -1,6 +1,6 @@
-//! A server is lost: all others have the alert, and people are told of it once, by mail, by a request to a web server and
-//! by a program, although it was the one that would have told them. And a real mail server takes what it is sent, after a
-//! log-in over TLS.
+//! When a server is lost, all others show the alert, and it is delivered once by mail, webhook and program,
+//! even though the lost server was the sender. A real mail server accepts the mail after authentication over
+//! TLS.
 
 use std::{
     fs,
@@ -24,7 +24,7 @@ use tasuki_tests::{
     turn,
 };
 
-/// A server on loopback, and what it was sent, for as long as the test program runs.
+/// A loopback server that records its messages until the test binary exits.
 #[derive(Clone)]
 struct Mock {
     at: SocketAddr,
@@ -38,7 +38,7 @@ impl Mock {
         let got = mock.got.clone();
         thread::spawn(move || {
             for stream in listener.incoming().flatten() {
-                // Who goes in the middle has sent nothing.
+                // Ignore a client that disconnects midway.
                 if let Ok(message) = talk(stream) {
                     got.lock().unwrap().push(message);
                 }
@@ -152,7 +152,7 @@ fn people_are_told_once_of_a_lost_server_also_when_it_was_the_one_that_led() {
     assert_eq!(fs::read_to_string(&told).unwrap().matches(&line).count(), 1);
 }
 
-/// Exim in a folder of its own. It takes mail from who has logged in, and lets nobody do that without TLS.
+/// A private Exim that requires authentication over TLS.
 struct Exim {
     folder: tempfile::TempDir,
     port: u16,

@@ -1,4 +1,4 @@
-//! What a server says that has lost the others: the truth about itself, and what it had of the rest, marked as old.
+//! An isolated server reports its own state accurately, and marks its view of the others as stale.
 
 use nix::sys::signal::{Signal, kill};
 use serde_json::Value;
@@ -52,6 +52,6 @@ fn who_is_alone_does_not_show_what_it_has_stopped_as_online() {
             "{words:?}: {out}{error}"
         );
     }
-    // What changes something is not done on a guess.
+    // Changes are refused without a quorum.
     assert!(ask(&["group", "start", GROUP, "--no-wait"]).stdout.is_empty());
 }

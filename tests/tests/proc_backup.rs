@@ -1,4 +1,4 @@
-//! The registry is kept and comes back: on a cluster that runs, and on one server when nobody is left.
+//! Registry backup and restore: on a running cluster, and on a new server after all were lost.
 
 use std::{fs, net::TcpStream, os::unix::fs::PermissionsExt as _, path::Path};
 
@@ -51,7 +51,7 @@ fn epoch(server: &Server) -> u64 {
     json(server, &["registry", "get", &key])["value"]["epoch"].as_u64().unwrap()
 }
 
-/// A power loss: guard and node at once, without a word to anybody.
+/// Simulates a power loss by killing the guard and the node at once.
 fn lose(server: &mut Server) {
     for pid in server.guard().into_iter().chain(server.node()) {
         kill(pid, Signal::SIGKILL).unwrap();
@@ -89,7 +89,7 @@ fn what_was_wanted_comes_back_while_all_runs_and_after_all_is_lost() {
     must(kiki, &["registry", "backup"]);
     assert_eq!(json(kiki, &["registry", "backups"])[0]["kind"], "manual");
 
-    // Somebody pushes a file without the service, and starts what had been stopped.
+    // Push a file without the service, and start the stopped group.
     let without = trio.subnet.config("kept", SPARE);
     let without = trio.file("without.toml", &without).unwrap();
     must(kiki, &["config", "push", &without]);
@@ -131,7 +131,7 @@ fn what_was_wanted_comes_back_while_all_runs_and_after_all_is_lost() {
     let spare = json(&new, &["registry", "get", "groups/spare/target"]);
     assert_eq!(spare["value"], "offline");
 
-    // One of the old ones wakes up: nobody of the new cluster hears it, and alone it runs nothing.
+    // An old server returns. The new cluster ignores it, and it runs nothing alone.
     let lala = &mut trio.servers[1];
     lala.start().unwrap();
     let alone = |status: &Value| status["confirmed"] == false;

@@ -1,5 +1,5 @@
-//! Mistakes that only whole processes can meet: each gets one clear error with place, reason and
-//! remedy, and changes nothing.
+//! Mistakes that need real processes. Each gets one clear error with location, cause and remedy, and changes
+//! nothing.
 
 use std::{fs, net::TcpListener, os::unix::fs::PermissionsExt, path::Path, process::Output, time::Duration};
 
@@ -9,7 +9,7 @@ use tasuki_tests::{
     turn,
 };
 
-/// What a command said when it refused.
+/// The error output of a failed command.
 #[track_caller]
 fn refused(output: &Output) -> String {
     let said = String::from_utf8_lossy(&output.stderr).into_owned();
@@ -61,7 +61,7 @@ fn a_folder_of_another_server_is_left_as_it_is() {
     let file = trio.file("cluster.toml", &config).unwrap();
     let join = ["cluster", "join", &member, "--token", &token, "--server", "lala"];
 
-    // kiki's folder cannot become lala's, nor be made anew.
+    // kiki's data directory can neither join as lala nor be initialised again.
     let identity = trio.servers[0].data().join("identity");
     let before = content(&identity).unwrap();
     for words in [&join[..], &["cluster", "init", "--config", &file, "--server", "kiki"]] {
@@ -179,12 +179,12 @@ fn who_has_no_certificate_of_this_cluster_gets_nothing() {
         "{said}"
     );
 
-    // No certificate at all: the command line sees that by itself.
+    // The command line detects a missing certificate itself.
     let poor = trio.folder().join("poor");
     fs::create_dir(&poor).unwrap();
     fs::copy(ours.join("ca.pem"), poor.join("ca.pem")).unwrap();
     says(&refused(&status(&poor)), &["TSK-1", "client certificate"]);
-    // And so does a server, of a client that does not.
+    // The server rejects a client that has none.
     let said = trio.calls.block_on(without_certificate(&ours, &member)).unwrap_err();
     println!("{said}");
     assert_eq!(said.code(), tonic::Code::Unauthenticated);
@@ -208,7 +208,7 @@ fn a_second_cluster_on_the_same_network_disturbs_nobody() {
     trio.found_all(&config).unwrap();
     let before = trio.calls.status(trio.servers[1].data()).unwrap();
 
-    // It has taken lala's address for its own lala, and beats there.
+    // It mistakes lala's address for its own lala's, and sends heartbeats there.
     let address = trio.subnet.public(40).to_string();
     let theirs = config
         .replace("\"ours\"", "\"theirs\"")
@@ -295,7 +295,7 @@ fn a_configuration_is_pushed_to_all_or_to_none() {
     println!("{pushed}");
     says(&pushed, &["kiki", "lala", "mimi"]);
 
-    // Without one of them: said, and it catches up.
+    // A missing server is reported, and catches up later.
     trio.servers[2].stop().unwrap();
     let pushed =
         succeeded(&trio.servers[0].tasuki(&["config", "push", &bad_to_good(&trio, &config)]).unwrap())

@@ -1,5 +1,5 @@
-//! The configuration builder in a real browser: a cluster described from nothing on a phone without scripts, and one
-//! that runs changed by its plan. `TASUKI_SCREENSHOTS=DIR` keeps what was seen.
+//! The configuration builder in a real browser: a new cluster, on a phone without JavaScript, and a planned
+//! change to a running one. `TASUKI_SCREENSHOTS=DIR` keeps the screenshots.
 
 use std::{
     fs,

@@ -1,5 +1,5 @@
-//! The resource engine on a live cluster of three, spoken to as an operator does: types, resources
-//! with dependencies, pools, monitors, a lost server that does what the plan said, and the way back.
+//! The resource engine on a live three-server cluster, through the command line: types, dependencies, pools,
+//! monitors, a failover that matches its forecast, and a rollback.
 
 use std::{fs, process::Output};
 
@@ -136,12 +136,12 @@ fn an_operator_builds_breaks_and_rolls_back_dependent_resources() {
     let table = must(&trio, &["resource", "status", "--format", "table"]);
     assert!(table.contains("Cluster Resources"), "{table}");
 
-    // What the script of the resource is told.
+    // The environment of the resource's script.
     let app = process_of(&trio, "1000002").unwrap();
     let told = fs::read(format!("/proc/{app}/environ")).unwrap();
     assert!(String::from_utf8_lossy(&told).contains("_CRS_PORT=8080"));
 
-    // Stopping what others need is refused unless it is meant; pullup brings them back.
+    // Stopping a dependency is refused unless forced; pullup restarts the dependants.
     refused(&trio.servers[0].tasuki(&["resource", "stop", "db"]).unwrap(), &["TSK-1616", "app"]);
     must(&trio, &["resource", "stop", "db", "--force"]);
     await_state(&trio, "app", "OFFLINE");
@@ -175,7 +175,7 @@ fn an_operator_builds_breaks_and_rolls_back_dependent_resources() {
     let failures = full.lines().find_map(|line| line.strip_prefix("FAILURE_HISTORY=")).unwrap();
     assert!(failures.ends_with(&format!(":{there}")), "{full}");
 
-    // The plan, then the fact.
+    // The forecast, then the real failure.
     let lost = place(&trio, "db");
     let steps = must(&trio, &["plan", "--server-down", &lost]);
     let planned = json(&trio, &["plan", "--server-down", &lost]);
@@ -209,7 +209,7 @@ fn an_operator_builds_breaks_and_rolls_back_dependent_resources() {
     assert!(history.contains("leader") && history.contains("app"), "{history}");
     must(&trio, &["replay"]);
 
-    // The way back: the configuration of before, as a new revision.
+    // Roll back to the earlier configuration, as a new revision.
     let now = || {
         let changes = json(&trio, &["history"]);
         changes.as_array().unwrap().iter().map(|change| change["revision"].as_u64().unwrap()).max().unwrap()

@@ -1,5 +1,5 @@
-//! A day with the commands of other clusters, typed word for word on a whole cluster: status, stop, start, move, suspend,
-//! shutdown of one server and of all.
+//! The compatibility commands on a live cluster: status, stop, start, move, suspend, and shutdown of one
+//! server and of all.
 
 use std::{
     io::Write as _,
@@ -88,7 +88,7 @@ fn a_day_with_the_commands_that_operators_know() {
     assert_eq!(here("olsnodes -s"), "kiki\tActive\nlala\tActive\nmimi\tActive\n");
     assert!(here("crsctl get css misscount").trim().parse::<u32>().unwrap() > 0);
 
-    // Machines are left as they are by guards that were told so.
+    // These guards are configured not to power their machines off.
     let server = here("clpgrp -n demo");
     let at = trio.servers.iter().position(|one| one.name() == server.trim()).unwrap();
     on(&trio, at, "clpdown -r");

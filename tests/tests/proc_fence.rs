@@ -1,5 +1,5 @@
-//! Fencing with whole processes: a script that kills everything of a server, as a power outlet would.
-//! R36: a server that hangs with its guard is taken over once it is off, and not before.
+//! Fencing with real processes, by a script that kills everything on a server as a power switch would. R36: a
+//! server that hangs with its guard is taken over only once it is off.
 
 use std::{
     fs,
@@ -103,7 +103,7 @@ fn a_server_that_hangs_with_its_guard_is_switched_off_and_taken_over() {
         [format!("off {name}")]
     );
 
-    // It is switched on again, and let in by itself.
+    // It is powered on again, and readmitted automatically.
     trio.servers[owner].stop().unwrap();
     trio.servers[owner].start().unwrap();
     plug(&trio, &trio.servers[owner]);
@@ -129,7 +129,7 @@ fn what_operators_say_about_fencing() {
     assert_eq!(shown[0]["state"], "none");
     assert_eq!(shown[0]["levels"], serde_json::json!([["outlet"]]));
 
-    // The outlet fails: nobody takes over before an operator says that the server is off.
+    // Fencing fails, so no takeover happens until an operator confirms that the server is off.
     fs::write(trio.folder().join("broken"), "").unwrap();
     let test = say(kiki, &["fence", "test", "outlet"]);
     fails_with(&test, "TSK-1736");

@@ -1,5 +1,5 @@
-//! The programs in `examples` do what their pages say, against three servers: print the status, move a
-//! group, and end once it runs where it should; and they say what a mistake was.
+//! The programs in `examples` work as documented against three servers: they print the status, move a group,
+//! wait for the move, and report errors.
 
 use std::{
     fs, io,
@@ -34,7 +34,7 @@ fn rust() -> Command {
     Command::new(program)
 }
 
-/// The example in Python, by the lines of its page but for the last one; or why not.
+/// The Python example, set up by all but the last of its documented commands.
 fn python(trio: &Trio) -> io::Result<Command> {
     let source = root().join("examples/python");
     let wanted = fs::read_to_string(source.join("requirements.txt"))?;

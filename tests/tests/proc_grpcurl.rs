@@ -1,6 +1,5 @@
-//! A client that knows nothing of Tasuki but its certificate finds out the rest by reflection: the real
-//! grpcurl, from outside, against three servers; with the lines that `docs/grpc.md` gives, and with
-//! every mistake that a caller can make.
+//! The real grpcurl against three servers, using only a certificate and reflection: the commands in
+//! `docs/grpc.md`, and every mistake that a caller can make.
 
 use std::{
     env, fs,
@@ -70,7 +69,7 @@ impl<'a> Outside<'a> {
             .unwrap_or_else(|_| panic!("{call}: {}", String::from_utf8_lossy(&output.stderr)))
     }
 
-    /// What it says of a call that fails.
+    /// The error output of a failing call.
     #[track_caller]
     fn refused(&self, server: usize, call: &str, request: &str) -> String {
         let output = self.ask_at(server, call, request);
@@ -85,7 +84,7 @@ impl<'a> Outside<'a> {
     }
 }
 
-/// A stream that goes on; ended with the test.
+/// An open stream, closed when the test ends.
 struct Watch {
     child: Child,
     lines: std::io::Lines<BufReader<std::process::ChildStdout>>,
@@ -138,7 +137,7 @@ fn a_client_from_outside_looks_watches_and_moves_a_group() {
     certificates_are_looked_at(&trio, &operator);
     let mut errors = mistakes_are_named(&trio, &operator);
 
-    // Two of three are lost: whoever is left says so, and changes nothing.
+    // Two of three are lost: the survivor reports that and refuses changes.
     let before = operator.ask("tasuki.v1.Group/Get", r#"{"group": "web"}"#);
     for server in &mut trio.servers[..2] {
         server.stop().unwrap();
@@ -243,7 +242,7 @@ fn a_watch_shows_the_move(outside: &Outside<'_>) {
     assert!(rest.contains("groups/demo/ownership"), "{rest}");
 }
 
-/// A certificate that is not ours, that has ended, or that is none.
+/// Foreign, expired and invalid certificates are rejected.
 fn certificates_are_looked_at(trio: &Trio, operator: &Outside<'_>) {
     // Of another cluster with the same name and the same servers.
     let theirs = trio.folder().join("theirs");
@@ -256,7 +255,7 @@ fn certificates_are_looked_at(trio: &Trio, operator: &Outside<'_>) {
     let stranger = Outside { trio, name: "stranger" };
     let said = stranger.refused(0, "tasuki.v1.Cluster/Status", "{}");
     assert!(said.contains("x509") || said.contains("certificate"), "{said}");
-    // It would believe us; its library sees that we would not believe it, and shows nothing.
+    // It trusts our authority, but its library sees that we would reject its certificate and sends none.
     fs::copy(trio.folder().join("mei/ca.pem"), folder.join("ca.pem")).unwrap();
     let said = stranger.refused(0, "tasuki.v1.Cluster/Status", "{}");
     assert!(said.contains("Code: Unauthenticated") && said.contains("TSK-1631"), "{said}");
@@ -325,14 +324,14 @@ fn mistakes_are_named(trio: &Trio, operator: &Outside<'_>) -> Vec<Shown> {
     let said = String::from_utf8(refused.stderr).unwrap();
     assert!(said.contains("Code: Unauthenticated") && said.contains("TSK-1631"), "{said}");
     shown.push(("No certificate", call, "{}", said));
-    // A field that does not exist never leaves the client; what is left out is asked for by the node.
+    // The client rejects an unknown field; the node reports a missing one.
     let said = operator.refused(0, "tasuki.v1.Group/Move", r#"{"grop": "web"}"#);
     assert!(said.contains("grop"), "{said}");
     assert_eq!(epoch(&operator.ask("tasuki.v1.Group/Get", r#"{"group": "web"}"#)), before, "nothing moved");
     shown
 }
 
-/// How many of how many are heard differs with the moment.
+/// Removes counts of reachable servers, which vary.
 fn without_numbers(said: &str) -> String {
     let words = |line: &str| -> String {
         let mut text = String::new();
@@ -349,7 +348,7 @@ fn without_numbers(said: &str) -> String {
     said.lines().map(words).collect::<Vec<_>>().join("\n") + "\n"
 }
 
-/// What `docs/grpc.md` shows is what was seen.
+/// Compares the observed errors with those in `docs/grpc.md`.
 fn golden(trio: &Trio, errors: &[Shown]) {
     let mut text = String::new();
     for (title, call, request, said) in errors {

@@ -1,5 +1,4 @@
-//! `tasuki guard` turns into a program that has in it what a guard needs and nothing else, because all of it is
-//! locked in memory.
+//! `tasuki guard` executes a minimal separate binary, because all of the guard is locked in memory.
 
 use std::{fs, path::Path, process::Command};
 
@@ -12,12 +11,12 @@ use tasuki_tests::{
 
 /// In bytes, and not optimised, as it is for tests.
 const AT_MOST: u64 = 8 << 20;
-/// What the node consists of. Where a library can panic, its name is in the program.
+/// Libraries that only the node needs. A library that can panic leaves its path in the binary.
 const OF_THE_NODE: [&str; 6] = ["/openraft-", "/sled-", "/tonic-", "/rustls-", "/zbus-", "/clap_builder-"];
 
 const CONFIG: &str = "[cluster]\nname = \"shop\"\nport = 29061\nheartbeat_port = 29062\ndetect = \"3s\"\n";
 
-/// What is loaded of a program: its file says so in its program headers (ELF, 64 bits).
+/// The loaded size of a binary, from its ELF64 program headers.
 fn loaded(program: &Path) -> u64 {
     const LOAD: u64 = 1;
     let file = fs::read(program).unwrap();
@@ -66,7 +65,7 @@ fn a_guard_turns_into_its_own_program_and_does_without_where_that_is_missing() {
     let guard = comes_up(server);
     assert_eq!(runs(guard), "tasuki-guard", "{}", server.log());
     assert_eq!(runs(server.node().unwrap()), "tasuki");
-    // Whoever looks for it finds what was typed.
+    // The process list still shows the original command line.
     let words = fs::read_to_string(format!("/proc/{guard}/cmdline")).unwrap();
     let typed =
         format!("{}\0--data\0{}\0guard\0--no-power\0", program().unwrap().display(), server.data().display());
@@ -74,7 +73,7 @@ fn a_guard_turns_into_its_own_program_and_does_without_where_that_is_missing() {
     assert_eq!(fs::read_to_string(format!("/proc/{guard}/comm")).unwrap(), "tasuki\n");
     server.stop().unwrap();
 
-    // Somebody has copied one file only.
+    // Only the main binary was copied.
     let program = program().unwrap();
     let alone = tempfile::tempdir_in(program.parent().unwrap()).unwrap();
     let copy = alone.path().join("tasuki");

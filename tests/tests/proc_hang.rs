@@ -1,4 +1,4 @@
-//! One thread of a real node is stopped, as by a debugger, and nothing else: the guard notices (O9).
+//! The guard detects that a single thread of a real node is stopped, as by a debugger.
 
 use std::{
     fs,

@@ -1,5 +1,5 @@
-//! A cluster gets new keys while it runs, and so does a member: nothing stops, nobody who has renewed is refused, and the
-//! old keys are good for nothing at the end.
+//! Key rotation for a running cluster and for one member: nothing stops, renewed certificates are accepted
+//! throughout, and the old keys end up invalid.
 
 use std::{
     fs,
@@ -41,7 +41,7 @@ fn await_stage(server: &Server, stage: &str) {
     await_true(&format!("keys that are {stage}"), || Ok(keys(server)["stage"] == stage)).unwrap();
 }
 
-/// The folder's text files, as somebody keeps a copy.
+/// Copies a directory's text files.
 fn copy(from: &Path, to: &Path) {
     fs::create_dir(to).unwrap();
     for entry in fs::read_dir(from).unwrap() {
@@ -120,7 +120,7 @@ fn new_keys_while_everything_runs() {
     assert_eq!(client.finish().answered().len(), 1);
 }
 
-/// A registry that a member of before reads too: certificates that are made for it have no end.
+/// A registry that older members can read, whose certificates do not expire.
 fn of_before(config: &str) -> State {
     let config = tasuki_config::parse(config, "before.toml").unwrap().config;
     let mut state = State::default();
@@ -141,7 +141,7 @@ fn of_before(config: &str) -> State {
     state
 }
 
-/// What the list says of a member: its key, and when its certificate ends.
+/// A member's listed key and certificate expiry.
 fn listed(server: &Server, name: &str) -> (String, u64) {
     let said = succeeded(&server.tasuki(&["--json", "cluster", "certificate", "list"]).unwrap());
     let all: Value = said.ok().and_then(|said| serde_json::from_str(&said).ok()).unwrap_or_default();
@@ -176,7 +176,7 @@ fn a_member_with_a_certificate_of_before_gets_the_next_one_while_everything_runs
     identity.take_certificates(&data, &NextKey::new().unwrap(), certificates).unwrap();
     assert_eq!(identity.ends().unwrap().date(), "9999-12-31");
     let old = identity.key().unwrap();
-    // Somebody keeps a copy.
+    // Keep a copy of the old key.
     let stolen = trio.folder().join("stolen");
     fs::create_dir(&stolen).unwrap();
     for (from, to) in [("ca.pem", "ca.pem"), ("server.pem", "old.pem"), ("server.key", "old.key")] {

@@ -1,4 +1,4 @@
-//! A node that is killed again and again is no matter to the service.
+//! Killing a node repeatedly does not affect the service.
 
 use std::{net::SocketAddr, time::Duration};
 
@@ -10,7 +10,7 @@ use tasuki_tests::{
     turn,
 };
 
-/// Longer than what a guard calls an early end.
+/// Longer than the guard's threshold for a crash loop.
 const LIFE: Duration = Duration::from_millis(2500);
 
 #[test]
@@ -30,8 +30,8 @@ fn a_service_does_not_notice_that_its_node_is_killed_in_a_loop() {
         kill(old, Signal::SIGKILL).unwrap();
         killed += 1;
         await_some("new node", || Ok(trio.servers[owner].node().filter(|new| *new != old))).unwrap();
-        // Whole again, with a lease of the new node's own. A guard that sees node after node end within
-        // two seconds of its start takes a pause, so this one has to live longer than that.
+        // Wait until the new node has its own lease. The guard backs off if nodes keep exiting within two
+        // seconds of their start, so this one must live longer.
         trio.await_whole().unwrap();
         std::thread::sleep(LIFE);
     }

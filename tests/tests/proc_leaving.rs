@@ -1,4 +1,4 @@
-//! Servers that stop, of themselves or because they were told: whole processes on loopback.
+//! Servers that shut down, on request or as a final action, with real processes on loopback.
 
 use std::{fs, path::Path};
 
@@ -55,7 +55,7 @@ fn shutdowns_wait_for_a_clean_stop_and_who_left_over_a_failure_comes_back() {
     trio.servers[0].start().unwrap();
     trio.await_whole().unwrap();
 
-    // A start fails on kiki, and its last rung is to stop the server.
+    // A start fails on kiki, and its final action is to stop the server.
     let picky = "\n[[group]]\nname = \"picky\"\nservers = [\"kiki\", \"lala\", \"mimi\"]\n\
                  [[group.resource]]\nname = \"picky-app\"\ntype = \"exec\"\nwait = false\n\
                  start = \"sh -c 'test $TASUKI_SERVER != kiki && exec sleep 1000018'\"\n\
@@ -71,7 +71,7 @@ fn shutdowns_wait_for_a_clean_stop_and_who_left_over_a_failure_comes_back() {
     assert!(!has_ended(&trio.servers[0]), "nobody started it again");
     trio.await_whole().unwrap();
 
-    // All of them: nobody leaves before the last service has stopped.
+    // A cluster shutdown: no server leaves before the last service has stopped.
     let stopped = stops();
     must(&trio.servers[0], &["cluster", "shutdown", "--yes"]);
     assert_eq!(stops(), stopped + 1);

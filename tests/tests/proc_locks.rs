@@ -22,7 +22,7 @@ use tasuki_tests::{
     turn,
 };
 
-/// What no other test sleeps for.
+/// A sleep duration that no other test uses.
 const LONG: &str = "1000023";
 
 fn said(output: &Output) -> (Option<i32>, String) {
@@ -30,7 +30,7 @@ fn said(output: &Output) -> (Option<i32>, String) {
     (output.status.code(), String::from_utf8_lossy(&text).trim().to_owned())
 }
 
-/// A command that goes on by itself.
+/// Starts a command in the background.
 fn begin(server: &Server, words: &[&str]) -> Child {
     let mut command = Command::new(program().unwrap());
     command.arg("--data").arg(server.data()).args(words).stdin(Stdio::null());
@@ -41,7 +41,7 @@ fn pid(child: &Child) -> Pid {
     Pid::from_raw(i32::try_from(child.id()).unwrap())
 }
 
-/// Who has the lock, and who waits for it.
+/// The lock's holder and waiters.
 fn programs(server: &Server) -> Vec<(String, bool)> {
     let (_, text) = said(&server.tasuki(&["lock", "list", "--json"]).unwrap());
     let locks: Value = serde_json::from_str(&text).unwrap_or_default();
@@ -65,7 +65,7 @@ fn scripts_on_all_servers_take_turns_and_none_goes_on_without_its_server() {
     trio.found_all(&config).unwrap();
     let [kiki, lala, mimi] = &mut trio.servers[..] else { panic!("three servers") };
 
-    // As soon as all of them read it.
+    // Retry until all members support locks.
     let show = ["lock", "job", "--", "sh", "-c", "echo $TASUKI_LOCK $TASUKI_LOCK_TOKEN"];
     let mut tokens: Vec<u64> = Vec::new();
     await_true("locks can be taken", || {
@@ -107,14 +107,14 @@ fn scripts_on_all_servers_take_turns_and_none_goes_on_without_its_server() {
     )
     .unwrap();
 
-    // The crew sees who comes, and the end of a server.
+    // The crew sees joins, and the loss of a server.
     let mut watcher = begin(lala, &["crew", "join", "workers", "--says", "first"]);
     let mut seen = BufReader::new(watcher.stdout.take().unwrap()).lines().map_while(Result::ok);
     assert_eq!(seen.next().unwrap(), "joined  lala  first");
     let mut member = begin(kiki, &["crew", "join", "workers", "--says", "second"]);
     assert_eq!(seen.next().unwrap(), "joined  kiki  second");
 
-    // A server ends under a holder: its command is over before another one has the lock.
+    // The holder's server dies: its job ends before the lock is granted again.
     let holder = begin(kiki, &["lock", "job", "--", "sh", "-c", &format!("sleep {LONG} & wait")]);
     await_programs(lala, &[("kiki", true)]);
     let below = await_some("its command and what that has started", || {

@@ -1,5 +1,5 @@
-//! `tasuki log collect` in a real cluster: what each server has to say comes over the others' ports, and one that is
-//! lost is a line in the archive.
+//! `tasuki log collect` in a real cluster fetches every server's logs over the network, and notes a lost
+//! server in the archive.
 
 use std::{fs, process::Command};
 
@@ -38,7 +38,7 @@ fn one_command_brings_the_logs_of_all_servers() {
         serde_json::from_str::<serde_json::Value>(&read(&format!("{server}/state/registry.json"))).unwrap();
     }
     assert!(read("mimi/missing.txt").contains("the data of mimi is missing"));
-    // Elsewhere the saved state answers what would follow.
+    // The saved state supports forecasts offline.
     let state = into.join("kiki/state/plan.json").display().to_string();
     succeeded(&trio.servers[0].tasuki(&["plan", "--state", &state, "--server-down", "lala"]).unwrap())
         .unwrap();

@@ -1,5 +1,5 @@
-//! Monitors look from helper processes: what they find is what the server said, a helper that is killed costs
-//! nothing, and none outlives its node.
+//! Monitors probe from helper processes: results match the server's response, killing a helper is harmless,
+//! and no helper outlives its node.
 
 use std::{
     fs,
@@ -26,7 +26,7 @@ const WELL: &str = "HTTP/1.1 200 OK\r\nContent-Length: 6\r\nConnection: close\r\
 const SICK: &str =
     "HTTP/1.1 503 Service Unavailable\r\nContent-Length: 12\r\nConnection: close\r\n\r\nmaintenance\n";
 
-/// A web server on loopback that gives everybody the same answer, for as long as the test program runs.
+/// A loopback web server with a fixed response. It runs until the test binary exits.
 struct Site {
     at: SocketAddr,
     says: Arc<Mutex<&'static str>>,
@@ -74,7 +74,7 @@ fn until(server: &Server, word: &str) -> String {
     await_some(word, || Ok(Some(shown(server)?).filter(|text| text.contains(word)))).unwrap()
 }
 
-/// The helper of a node that looks at what needs no rights.
+/// A node's helper for unprivileged probes.
 fn helper(node: Pid) -> Option<Pid> {
     let looks = |words: &[String]| words.ends_with(&["__look".to_owned(), "few".to_owned()]);
     children(node).into_iter().find(|(_, words)| looks(words)).map(|(pid, _)| pid)

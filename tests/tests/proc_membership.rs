@@ -1,7 +1,6 @@
-//! Servers that come and go while a service runs, with whole processes: a fourth is added, a dead
-//! voter's vote goes to it, the dead one is removed, a machine that lost its disk is replaced; a
-//! server comes back to a cluster whose times, addresses and port have changed; and a damaged local
-//! registry stops the start.
+//! Membership changes under a running service: a fourth server is added and takes a dead voter's vote, the
+//! dead one is removed, and a server that lost its disk is replaced. A server returns after timing, address
+//! and port changes, and a damaged local registry prevents a start.
 
 use std::{
     fs,
@@ -72,7 +71,7 @@ fn known_by_key(trio: &Trio) -> Vec<String> {
     known.map(|one| one["name"].as_str().unwrap().to_owned()).collect()
 }
 
-/// Whoever has a server's certificate and key asks the first one.
+/// Calls the first server with another server's certificate and key.
 fn ask_with_the_key_of(trio: &Trio, server: &Server) -> Output {
     let (from, folder) = (server.data().join("identity"), trio.folder().join("copied"));
     fs::create_dir_all(&folder).unwrap();
@@ -97,7 +96,7 @@ fn service(server: &Server) -> Option<Pid> {
     None
 }
 
-/// A power loss: guard and node at once, without a word to anybody.
+/// Simulates a power loss by killing the guard and the node at once.
 fn lose(server: &mut Server) {
     kill(server.guard().unwrap(), Signal::SIGKILL).unwrap();
     server.stop().unwrap();
@@ -113,7 +112,7 @@ fn servers_come_and_go_and_the_service_runs_on() {
     let before = service(&trio.servers[0]).unwrap();
     let member = trio.subnet.address(0).to_string();
 
-    // A running server's place is not free: its guard would end everything that runs there.
+    // A running server cannot be joined again: its guard would stop all its resources.
     let open = token_in(&must(&trio.servers[0], &["cluster", "token"]));
     refused(&trio.servers[0].tasuki(&["cluster", "token", "--server", "kiki"]).unwrap(), &["TSK-1772", "up"]);
     let mut nana = Server::new("nana", trio.folder().join("nana"));
@@ -121,21 +120,22 @@ fn servers_come_and_go_and_the_service_runs_on() {
     refused(&nana.tasuki(&join("kiki")).unwrap(), &["TSK-1772", "kiki is up", "tasuki server replace"]);
     assert_eq!(service(&trio.servers[0]), Some(before));
 
-    // A fourth: a learner, for four voters survive no more than three do.
+    // The fourth is a learner, because four voters tolerate no more failures than three.
     let public = trio.subnet.address(3);
     let at = [format!("public={public}"), format!("interconnect={}", interconnect(public))];
     let add = ["server", "add", "nana", "--at", &at[0], "--at", &at[1], "--domain", "cellar"];
     refused(&trio.servers[0].tasuki(&add[..5]).unwrap(), &["TSK-10", "nana", "interconnect"]);
     let token = token_in(&must(&trio.servers[0], &add));
     refused(&trio.servers[0].tasuki(&add).unwrap(), &["TSK-1009", "tasuki server replace nana"]);
-    // Nobody of the cluster is at the first of these addresses.
+    // No member listens at the first of these addresses.
     let nobody = format!("{}:1", trio.subnet.address(3));
     must(&nana, &["cluster", "join", &nobody, &member, "--token", &token, "--server", "nana"]);
     nana.start().unwrap();
     await_true("nana is up", || Ok(state(&trio, "nana") == Some(ServerState::Up))).unwrap();
     assert_eq!(voters(&trio), ["kiki", "lala", "mimi"]);
 
-    // Everybody is known by a key: the fourth since it joined, the others since all read that.
+    // Every member has a registered key: the fourth since its join, the others since the feature level
+    // allowed it.
     await_true("four keys", || Ok(known_by_key(&trio) == ["kiki", "lala", "mimi", "nana"])).unwrap();
     succeeded(&ask_with_the_key_of(&trio, &trio.servers[2])).unwrap();
 
@@ -143,7 +143,7 @@ fn servers_come_and_go_and_the_service_runs_on() {
     lose(&mut trio.servers[2]);
     await_true("nana votes for mimi", || Ok(voters(&trio) == ["kiki", "lala", "nana"])).unwrap();
 
-    // The dead one is taken out: said twice, from elsewhere, and only when it is down.
+    // Removal needs confirmation, must come from another server, and needs the server to be down.
     let remove = |name: &str, more: &[&str]| {
         let words = [&["server", "remove", name][..], more].concat();
         trio.servers[0].tasuki(&words).unwrap()
@@ -163,7 +163,7 @@ fn servers_come_and_go_and_the_service_runs_on() {
     assert_eq!(voters(&trio), ["kiki", "lala", "nana"]);
     assert!(said.contains("Erase them there"), "{said}");
     refused(&ask_with_the_key_of(&trio, &trio.servers[2]), &["TSK-1126", "server mimi"]);
-    // It is told when it starts.
+    // It learns of its removal when it starts.
     trio.servers[2].start().unwrap();
     let mimi = &trio.servers[2];
     await_true("mimi knows", || Ok(mimi.log().contains("TSK-1764"))).unwrap();
@@ -193,7 +193,7 @@ fn servers_come_and_go_and_the_service_runs_on() {
     nana.stop().unwrap();
     assert_eq!(state(&trio, "nana"), None);
     let log = trio.servers[0].log();
-    // R23: what is meant for lala's old store is not answered by its new one, at the same place.
+    // R23: lala's new store does not answer messages meant for its old one at the same address.
     assert!(!log.contains("log reversion") && !log.contains("panicked"), "{log}");
     assert_eq!(service(&trio.servers[0]), Some(before), "the service was left alone throughout:\n{log}");
 }
@@ -208,7 +208,7 @@ fn a_server_comes_back_to_a_cluster_that_has_moved() {
     trio.servers[2].stop().unwrap();
     await_true("mimi is down", || Ok(state(&trio, "mimi") == Some(ServerState::Down))).unwrap();
 
-    // Times, the port, and where lala and mimi itself are.
+    // Change the timing, the port, and the addresses of lala and mimi.
     let (lala, mimi) = (trio.subnet.address(1), trio.subnet.address(2));
     let (lala_now, mimi_now) = (trio.subnet.public(22), trio.subnet.public(23));
     let moved = config
@@ -242,7 +242,7 @@ fn a_server_comes_back_to_a_cluster_that_has_moved() {
     }
     assert_eq!(service(&trio.servers[0]), Some(before), "a port that changes stops no service");
 
-    // A profile that somebody has changed is not believed; the other copy is, and heals it.
+    // A tampered profile is rejected, and repaired from the other copy.
     trio.servers[2].stop().unwrap();
     let file = trio.servers[2].data().join("profile.json");
     let changed = fs::read_to_string(&file).unwrap().replace("29011", "29012");

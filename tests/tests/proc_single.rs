@@ -1,5 +1,5 @@
-//! `tasuki single`: one server keeps a program running without others, is reached by nobody from outside, and becomes
-//! the first of a cluster while the program goes on.
+//! `tasuki single`: one server keeps a program running, is unreachable from outside, and later founds a
+//! cluster without interrupting the program.
 
 use std::fs;
 

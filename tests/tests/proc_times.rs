@@ -23,10 +23,10 @@ fn r9_a_lower_detect_ends_no_node_and_no_service() {
     let nodes = |trio: &Trio| trio.servers.iter().map(Server::node).collect::<Vec<_>>();
     let before = nodes(&trio);
 
-    // What was a beat in time before is more than a whole lease from here on.
+    // The old heartbeat interval is longer than the new lease.
     let file = trio.file("lower.toml", &detect("1200ms")).unwrap();
     succeeded(&trio.servers[1].tasuki(&["config", "push", &file]).unwrap()).unwrap();
-    // A guard has the new patience after twice the lease before: nothing must happen for longer than that.
+    // A guard adopts the new timeout after twice the old lease, so observe for longer than that.
     std::thread::sleep(Duration::from_secs(18));
     trio.await_whole().unwrap();
 

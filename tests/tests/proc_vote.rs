@@ -1,5 +1,5 @@
-//! Voting files with whole processes: made at the founding, listed, checked, changed; every mistake
-//! refused; and two servers of which one goes on alone because it won the record. Rules R14, R17, R18.
+//! Voting files with real processes: creation, listing, checks, changes and rejected mistakes; and a two-node
+//! cluster in which the winner of the record continues alone. Rules R14, R17, R18.
 
 use std::{
     fs,
@@ -84,7 +84,7 @@ fn voting_files_of_a_running_cluster() {
     assert_eq!(files[0]["id"], header.id.to_string());
     assert_eq!((&files[0]["number"], &files[0]["path"]), (&Value::from(1), &Value::from(ta.clone())));
 
-    // Even numbers, files that are or are not there, files of others.
+    // Even counts, duplicate or missing files, and other clusters' files.
     refused(&say(kiki, &["vote", "add", &tb]), &["TSK-1740", "2 voting files"]);
     refused(&say(kiki, &["vote", "add", &ta, &tb]), &["TSK-1741", &ta]);
     refused(&say(kiki, &["vote", "remove", &tb]), &["TSK-1741", &tb]);
@@ -154,7 +154,7 @@ fn voting_files_of_a_running_cluster() {
     trio.await_whole().unwrap();
 }
 
-/// Everything of a server ends at once, as when its power goes.
+/// Simulates a power loss by killing all of a server's processes.
 fn lose_power(server: &Server) {
     let mut all = vec![server.guard().unwrap()];
     let mut next = 0;
@@ -162,7 +162,7 @@ fn lose_power(server: &Server) {
         all.extend(children(pid).into_iter().map(|(pid, _)| pid));
         next += 1;
     }
-    // Stopped first, so that nobody starts anything anew.
+    // Stop them first, so that none restarts another.
     for signal in [Signal::SIGSTOP, Signal::SIGKILL] {
         for pid in &all {
             let _gone = kill(Pid::from_raw(pid.as_raw()), signal);
@@ -215,7 +215,7 @@ fn r14_of_two_servers_with_a_voting_file_the_survivor_goes_on_alone_and_takes_th
     succeeded(&say(&trio.servers[0], &["vote", "replace", &old, &new])).unwrap();
     until_online(&trio.servers[1], 1);
     until_noted(&trio.servers[0], &other);
-    // What is noted is only then written: one of the two that is lost in between would end both.
+    // The record is written only after the registry notes it. Losing one server in between would stop both.
     let written = format!("the record at voting files {} says", other.display());
     let has = |log: String| log.lines().any(|line| line.contains(&written) && line.contains("may claim"));
     await_true("the record is in the other file", || Ok(trio.servers.iter().any(|server| has(server.log()))))

@@ -1,5 +1,5 @@
-//! The web manager in a real browser, before three servers: pages on a phone and on a desk, actions by their plans, and
-//! the death of the server that the page came from.
+//! The web manager in a real browser, on three servers: phone and desktop pages, confirmed actions, and the
+//! loss of the server that served the page.
 
 use std::{fmt::Write as _, io::Write as _, path::Path, process::Command};
 
@@ -91,7 +91,7 @@ fn c21_both_sides_of_a_disk_are_seen_compared_and_copied_in_a_browser() {
         area("lala", "data"),
         area("lala", "meta"),
     );
-    // Longer than a loaded machine keeps a beat back: nothing here is about times.
+    // Long enough for a loaded host; timing is not under test.
     let config = trio.subnet.config("disk", &disk).replace("detect = \"3s\"", "detect = \"10s\"");
     trio.found_all(&config).unwrap();
     let (link, pictures) = (log_in(&trio), trio.folder().join("pictures"));

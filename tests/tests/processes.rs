@@ -1,4 +1,4 @@
-//! Whole processes on loopback, without root: one program, one file a subject.
+//! Tests with real processes on loopback, without root; one file per subject.
 
 #![allow(clippy::unwrap_used)]
 

@@ -1,7 +1,7 @@
-//! What programs and scripts outside rely on, word by word (`tests/promises`): calls with their fields, commands with
-//! their flags, and keys of the configuration. Whatever main has had once stays, so the lists only grow.
+//! The public interface (`tests/promises`): gRPC calls and fields, commands and flags, and configuration
+//! keys. Anything that was ever on main must stay, so the lists only grow.
 //!
-//! `UPDATE=1 cargo test -p tasuki-tests --test structure promises` adds what is new.
+//! `UPDATE=1 cargo test -p tasuki-tests --test structure promises` adds new entries.
 
 use std::{collections::BTreeSet, env, fs, path::Path};
 
@@ -14,14 +14,14 @@ use prost_types::{
 use tasuki::cli::args::CommandLine;
 use tasuki_config::Code;
 
-/// Ends a line of what has to be given.
+/// The suffix of a required entry.
 const NEEDED: &str = " needed";
 
-/// Compares what there is with what was promised.
+/// Compares the current interface with the recorded one.
 fn keeps(list: &str, now: &BTreeSet<String>) {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("promises").join(list);
     let promised: BTreeSet<String> = fs::read_to_string(&file).unwrap().lines().map(str::to_owned).collect();
-    // Who gives what need not be given any more goes on as before.
+    // A required entry may become optional.
     let is_kept = |line: &&String| {
         now.contains(*line) || line.strip_suffix(NEEDED).is_some_and(|line| now.contains(line))
     };
@@ -98,7 +98,7 @@ fn every_command_and_flag_that_was_there_is_there() {
 }
 
 fn walk(command: &Command, path: &str, now: &mut BTreeSet<String>) {
-    // Those stand once, without a command.
+    // Global flags are listed once, without a command.
     let everywhere = ["data", "address", "identity", "json", "color"];
     let own = |arg: &&Arg| path.is_empty() || !everywhere.contains(&arg.get_id().as_str());
     let told = command.get_arguments().filter(own).filter(|arg| !arg.is_hide_set());

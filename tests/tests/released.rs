@@ -19,7 +19,7 @@ use tasuki_tests::{
 };
 use tempfile::TempDir;
 
-/// Where its configuration has it.
+/// The path in the archives' configuration.
 const PLACE: &str = "/tmp/tasuki-released";
 const SERVERS: [&str; 3] = ["kiki", "lala", "mimi"];
 /// When the viewer's certificate in the 0.1.0 archive expires, in seconds since 1970.
@@ -75,7 +75,7 @@ impl Opened {
         Some(opened)
     }
 
-    /// What stands in the archive beside the data.
+    /// Reads a file that is stored next to the data in the archive.
     fn kept(&self, name: &str) -> String {
         fs::read_to_string(self.folder.path().join(name)).unwrap()
     }
@@ -114,7 +114,7 @@ impl Opened {
         ])
     }
 
-    /// Both copies of the mirrored disk are good, and it holds so many files with their recorded checksums.
+    /// Asserts that both replicas are in sync and hold `count` files with their recorded checksums.
     fn assert_files(&self, count: usize) {
         await_true("good copies", || {
             let volumes = self.json(&["mirror", "status"]);
@@ -176,7 +176,7 @@ fn kind(value: &Value) -> &'static str {
     }
 }
 
-/// What is at each path, over all members of a list.
+/// The JSON types at each path, over all elements of lists.
 fn shape(value: &Value, path: &str, found: &mut BTreeMap<String, BTreeSet<&'static str>>) {
     found.entry(path.to_owned()).or_default().insert(kind(value));
     match value {
@@ -188,8 +188,7 @@ fn shape(value: &Value, path: &str, found: &mut BTreeMap<String, BTreeSet<&'stat
     }
 }
 
-/// What a program that was written for 0.1.0 would miss in the answers of today. What is null or an empty
-/// list now says nothing about what could be in it.
+/// The fields that a client written for 0.1.0 would miss today. Nulls and empty lists are inconclusive.
 fn missed(cluster: &Opened) -> (usize, Vec<String>) {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("released/0.1.0/json.txt");
     let promised = fs::read_to_string(file).unwrap();
@@ -233,7 +232,7 @@ fn what_0_1_0_left_opens_whole() {
     let now = lines(&cluster.said(&["history", "-n", "2000"]));
     assert_eq!(missing(&history[1..], &now), None, "a change is gone from the history");
 
-    // What the file meant then. This has another default now: where it is written out has changed.
+    // The configuration keeps its meaning. This key has a new default, so it is printed in other places now.
     let mut shown = lines(&cluster.kept("shown.toml"));
     shown.retain(|line| !line.starts_with("on_start_failure"));
     let now = lines(&cluster.said(&["config", "show"]));

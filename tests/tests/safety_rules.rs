@@ -1,5 +1,5 @@
-//! The safety rules, as written down and as cited: every rule that the sources name is on the page,
-//! and every rule on the page has a test that is named after it.
+//! Every safety rule that the sources cite is documented, and every documented rule has a test named after
+//! it.
 
 use std::{
     collections::BTreeSet,
@@ -19,7 +19,7 @@ fn sources(folder: &Path, text: &mut String) {
         let path = entry.unwrap().path();
         let name = path.file_name().unwrap().to_string_lossy();
         if path.is_dir() {
-            // Models also speak of what there is no code for yet.
+            // Models may cite rules that have no code yet.
             if name != "target" && name != "models" && !name.starts_with('.') {
                 sources(&path, text);
             }

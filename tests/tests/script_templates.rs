@@ -1,5 +1,4 @@
-//! The script pairs that are shipped: every branch says its words and ends with
-//! its exit code.
+//! Every branch of the shipped script templates prints its message and returns its exit code.
 
 use std::{path::PathBuf, process::Command};
 

@@ -1,4 +1,4 @@
-//! That the sources, the documents and the registry are what they say they are. Takes no time, and nothing else.
+//! Fast consistency checks of the sources, the documents and the registry format.
 
 #![allow(clippy::unwrap_used)]
 

@@ -1,5 +1,5 @@
-//! The call to the kernel that leads a clock, on a machine whose clock is nobody else's. Its time passes as fast as it can
-//! be computed, because it waits for minutes before it leads.
+//! Clock slewing through the real system call, in a virtual machine. The guest skips idle time, because
+//! slewing starts only after minutes.
 
 use std::{
     path::{Path, PathBuf},
@@ -17,7 +17,7 @@ use tasuki_tests::{
 /// Between two marks there are commands too.
 const SLACK_US: i64 = 2_500;
 
-/// Compiles a program of `tests/vm`, or what a program loads before all else.
+/// Compiles a program or a preload library from `tests/vm`.
 fn compiled(folder: &Path, source: &str, to: &str, more: &[&str]) -> Result<PathBuf, String> {
     let program = folder.join(to);
     let mut cc = Command::new("cc");
@@ -52,7 +52,7 @@ fn a_clock_is_led_by_the_kernel_and_left_alone_when_something_else_keeps_it() {
         Some((_, said)) => said.to_owned(),
         None => panic!("no {mark}:\n{}", seen.console()),
     };
-    // The least and the most in any quarter of a second, parts in a million; and the machine's own time, seconds.
+    // The minimum and maximum rate in any quarter of a second, in ppm; and the guest's own time in seconds.
     let pace = |mark: &str| -> [f64; 2] {
         let said = said(mark);
         let numbers: Vec<f64> = said.split(' ').map(|number| number.parse().unwrap()).collect();
@@ -71,7 +71,7 @@ fn a_clock_is_led_by_the_kernel_and_left_alone_when_something_else_keeps_it() {
         before.ahead_us, after.ahead_us
     );
 
-    // Back, and still it never goes back, nor leaps.
+    // Slewing backwards never makes the clock step or run backwards.
     let rate = f64::from(u32::try_from(RATE).unwrap());
     assert!(waits.iter().chain(&kept).all(|pace| pace.abs() < 5.0), "{waits:?} {kept:?}");
     assert!(led.iter().all(|pace| (pace + rate).abs() < 5.0), "{led:?}");
@@ -79,7 +79,7 @@ fn a_clock_is_led_by_the_kernel_and_left_alone_when_something_else_keeps_it() {
     assert!((shrunk - 30 * RATE.cast_signed()).abs() < SLACK_US, "{before:?} {after:?}");
     for clock in [&before, &after] {
         assert_eq!((clock.follows.as_str(), clock.kept_by.as_str()), ("kiki", "Tasuki"));
-        // As it was when it was looked at last, 16 s before at most.
+        // As of the last measurement, at most 16 s earlier.
         let left = clock.ahead_us.unsigned_abs() / RATE;
         assert!(clock.right_in_s.abs_diff(left) <= 16 + 8, "{clock:?}");
     }

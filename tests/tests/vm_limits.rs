@@ -1,4 +1,4 @@
-//! What programs may use at most, where the kernel holds them to it.
+//! The kernel enforces resource limits on programs.
 
 use std::path::Path;
 

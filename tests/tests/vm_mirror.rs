@@ -1,8 +1,7 @@
-//! Two virtual machines on one cable, each with one copy of a volume, of which one loses its power while the
-//! other goes on: the secondary's amid writes and amid a resync, the primary's amid writes and amid a resync.
-//! Whoever looks from outside records what the primary's console says was answered and flushed, and stands for
-//! the registry. What was answered is with the survivor, what was flushed with whoever lost its power (R29,
-//! R32), and after the resync both copies are equal (R30).
+//! Two linked virtual machines each hold one replica. The primary or the secondary loses power, during writes
+//! or during a resync. The test acts as the registry and records the acknowledgements and flushes on the
+//! primary's console. The survivor has every acknowledged write, the failed machine has every flushed one
+//! (R29, R32), and the replicas are equal after the resync (R30).
 
 use std::{
     fs,
@@ -20,7 +19,7 @@ use crate::pair;
 
 /// One that stays in a few regions.
 const SEED: u64 = 1003;
-/// Between the writes of one opening and those of the next.
+/// The gap between the write numbers of two openings.
 const APART: u64 = 10_000;
 /// The first machine is kiki's, the second lala's.
 const NAMES: [&str; 2] = ["kiki", "lala"];
@@ -34,8 +33,8 @@ struct Bench {
 }
 
 impl Bench {
-    /// `patience`: after so many seconds a peer that does not answer is let go; zero: never. `rate`: of a
-    /// resync, in bytes a second. `None`: skipped, and said so.
+    /// `patience` is the peer timeout in seconds (zero: none), and `rate` the resync rate in bytes per
+    /// second. `None` after reporting a skip.
     fn new(patience: u64, rate: u64) -> Option<Self> {
         let kit = match Kit::new(Path::new(env!("CARGO_TARGET_TMPDIR"))) {
             Ok(kit) => kit,
@@ -75,8 +74,8 @@ impl Bench {
         said(&self.program, &["state", meta.to_str().unwrap(), NAMES[number]]).unwrap()
     }
 
-    /// Ends the writes of this one; then the power of both is taken. Both copies are whole and equal, and have
-    /// all of these writes, and those of its opening.
+    /// Stops the writes and cuts the power of both. Both replicas must be intact and equal, with all earlier
+    /// writes and those of this opening.
     fn both_have(&self, mut primary: Live, other: Live, before: &[(u64, u64)], from: u64) {
         primary.order("stop").unwrap();
         let (_, last) = primary.until(0, "MARK stopped", 1).unwrap();
@@ -111,7 +110,7 @@ fn area(folder: &TempDir, name: &str, number: usize) -> PathBuf {
     folder.path().join(format!("{name}-{number}"))
 }
 
-/// What the program says, or what it finds wrong.
+/// The program's output, as an error if it finds a fault.
 fn said(program: &Path, words: &[&str]) -> Result<String, String> {
     let done = Command::new(program).args(words).output().unwrap();
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
@@ -132,11 +131,11 @@ fn begun(bench: &Bench) -> (Live, Live) {
     (kiki, lala)
 }
 
-/// Takes the power of the other one; the number of a line from where on this one writes without it.
+/// Cuts the peer's power; returns the console line from which the primary writes alone.
 fn left_alone(kiki: &Live, lala: Live) -> usize {
     let (cut, _) = kiki.until(0, "MARK flushed", 8).unwrap();
     drop(lala);
-    // On a busy machine it may have been out before, for being slow: what counts is that writes go on.
+    // On a busy host the peer may have been dropped earlier for being slow; only continued writes matter.
     let (out, _) = kiki.until(0, "MARK out", 1).unwrap();
     let (alone, _) = kiki.until(out.max(cut), "MARK flushed", 20).unwrap();
     alone
@@ -182,8 +181,8 @@ fn r29_r30_what_a_primary_that_lost_its_power_answered_is_with_the_secondary_and
     bench.both_have(lala, kiki, &[(1, answered)], from);
 }
 
-/// The primary's power goes amid a resync: only its copy is good. It has all that was flushed, and brings the
-/// other one up to date.
+/// The primary loses power during a resync, while only its replica is in sync. It keeps every flushed write
+/// and completes the resync.
 #[test]
 #[ignore = "more of two machines: just vm-mirror"]
 fn r29_r30_a_primary_that_loses_its_power_amid_a_resync_has_what_was_flushed_and_ends_the_resync() {

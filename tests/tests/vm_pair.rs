@@ -1,7 +1,7 @@
-//! Machines with voting files on a disk that they share, and watchdogs that really reset them: the kill
-//! block (R21), a server that cannot read it because it is frozen, or whose guard was killed (R10), and the
-//! fence by its own watchdog (R9, R36). They are watched from outside, on one clock; the service counts into
-//! a disk that both have, where another one that still counts would be seen.
+//! Virtual machines with voting files on a shared disk and real watchdog resets: the kill block (R21), a
+//! server that is frozen or whose guard was killed (R10), and fencing by watchdog (R9, R36). Both are
+//! recorded on one clock. The service writes a counter to a shared disk, which would reveal a second
+//! instance.
 
 use std::{
     collections::BTreeMap,
@@ -39,7 +39,7 @@ fn timing() -> Timing {
     timing
 }
 
-/// One machine, or two, at a time. `None`: skipped, and said so.
+/// Runs one scenario at a time. `None` after reporting a skip.
 fn with_kit<T>(scenario: &str, run: impl FnOnce(&Kit) -> io::Result<T>) -> Option<T> {
     static KIT: OnceLock<Result<Kit, String>> = OnceLock::new();
     match KIT.get_or_init(|| Kit::new(Path::new(env!("CARGO_TARGET_TMPDIR")))) {
@@ -69,7 +69,7 @@ fn voting_file(disk: &Path, number: u32) -> io::Result<VotingFile> {
     }
 }
 
-/// Boots a pair with a scenario; and what the survivor says of whom it has evicted.
+/// Boots a pair with a scenario; also returns the survivor's disk heartbeat, which lists its evictions.
 fn pair(scenario: &str) -> Option<([Seen; 2], DiskBeat)> {
     with_kit(scenario, |kit| {
         let (_folder, disks) = disks()?;
@@ -84,8 +84,8 @@ fn consoles([kiki, lala]: &[Seen; 2]) -> String {
     format!("kiki:\n{}\nlala:\n{}", kiki.console(), lala.console())
 }
 
-/// R10: the second machine was reset by its watchdog, in time, and before the service began on the first:
-/// how long after what was done to it.
+/// R10: asserts that the second machine's watchdog reset it in time, before the service started on the first.
+/// Returns the time from the fault to the reset.
 fn reset_before_the_service_began(seen: &[Seen; 2]) -> Duration {
     let [kiki, lala] = seen;
     assert_eq!((kiki.ended, lala.ended), (Ended::InOrder, Ended::Reset), "{}", consoles(seen));
@@ -121,8 +121,7 @@ fn r21_a_server_that_reads_its_eviction_in_the_voting_file_stops_at_once() {
             disks: disks.to_vec(),
             cut: None,
         };
-        // From outside, as another server writes it: again and again, because a block that is only there may
-        // be old.
+        // Write it repeatedly, as another server would: an unchanging block may be stale.
         let mut eviction = DiskBeat {
             server: "lala".into(),
             number: LALA,

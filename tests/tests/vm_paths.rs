@@ -1,5 +1,4 @@
-//! A disk that a server reaches over several paths, with the kernel's own target as the disk: it takes writes only
-//! over paths that are registered.
+//! A multipath disk, served by the kernel's SCSI target, accepts writes only over registered paths.
 
 use std::path::Path;
 

@@ -1,7 +1,7 @@
-//! The power goes under two copies of a volume on a real kernel's block devices, while they are written
-//! through the real data path: amid writes, a resync, a region's leaving a full activity log, the writing of a
-//! map. What was flushed is on both, and where they differ the activity log or a dirty map says so (R29,
-//! R32); after a resync they are equal (R30). Each copy on a machine of its own: `vm_mirror.rs`.
+//! Power loss under two replicas on a real kernel's block devices, through the real data path: during writes,
+//! a resync, an eviction from a full activity log, and a bitmap write. Flushed data is on both, every
+//! difference is in the activity log or a dirty map (R29, R32), and a resync makes them equal (R30).
+//! `vm_mirror.rs` puts each replica on its own machine.
 
 use std::{
     fs,
@@ -17,10 +17,10 @@ use tasuki_tests::{
 
 use crate::pair;
 
-/// Almost twice round all regions: from the middle on one has to leave the log for most writes.
+/// Almost two passes over all regions, so that most writes of the second half evict one from the log.
 const RECORDED_WRITES: u64 = 2200;
 
-/// The program that writes, and that looks at what is left. `None`: skipped, and said so.
+/// The kit, and the program that writes and checks. `None` after reporting a skip.
 fn parts() -> Option<&'static (Kit, PathBuf, PathBuf)> {
     static PARTS: OnceLock<Result<(Kit, PathBuf, PathBuf), String>> = OnceLock::new();
     let make = || {
@@ -64,19 +64,19 @@ fn size(pair: &Path) -> u64 {
     last.iter().sum::<u64>() * 512
 }
 
-/// What the program found: well or not.
+/// The checker's verdict.
 fn check(words: &[&str]) -> Result<String, String> {
     let (_, pair, _) = parts().unwrap();
     let done = Command::new(pair).args(words).output().unwrap();
     let said = String::from_utf8_lossy(&done.stdout).trim().replace('\n', "; ");
     let wrong = String::from_utf8_lossy(&done.stderr).trim().to_owned();
-    // A panic is no finding.
+    // A panic is not a verdict.
     assert!(done.status.code().is_some_and(|code| code < 2), "{words:?}: {said} {wrong}");
     if done.status.success() { Ok(said) } else { Err(wrong) }
 }
 
-/// Resets a machine at the line of its console that begins so and is this many of its kind; what was on the
-/// console, and what the copies say of themselves.
+/// Resets a machine at the `count`th console line with the prefix `at`; returns the console and the replicas'
+/// state.
 fn reset(seed: u64, at: &str, count: usize) -> Option<(Seen, String)> {
     let (_, pair, _) = parts()?;
     let work = tempfile::tempdir().unwrap();
@@ -162,7 +162,7 @@ fn replay(rule: &str, writes: u64) -> Option<Result<String, String>> {
     Some(check(&["replay", log.to_str().unwrap(), "5"]))
 }
 
-/// What the replay says was met so often.
+/// How often the replay reports a case.
 fn met(said: &str, what: &str) -> u64 {
     let (before, _) = said.split_once(what).unwrap_or_else(|| panic!("no {what:?} in {said}"));
     before.trim_end().rsplit(' ').next().unwrap().parse().unwrap()
@@ -187,7 +187,7 @@ fn r29_r32_what_was_flushed_survives_torn_and_reordered_writes_and_what_differs_
     assert!(met(&said, "log blocks") > 64, "the log did not go round its ring: {said}");
 }
 
-/// Planted faults: the check above must notice them.
+/// Asserts that the check above detects an injected bug.
 fn is_noticed(rule: &str) {
     match replay(rule, 300) {
         Some(Err(why)) => println!("without {rule}: {why}"),

@@ -1,5 +1,4 @@
-//! Real resets of real kernels: the watchdog's (R10), and the one by the kernel's emergency key. Each
-//! machine is watched from outside: it is reset when QEMU says so.
+//! Real kernel resets, by the watchdog (R10) and by SysRq. QEMU reports each reset.
 
 use std::{path::Path, sync::OnceLock, time::Duration};
 
@@ -21,7 +20,7 @@ fn timing() -> Timing {
     timing
 }
 
-/// Boots a machine with a scenario, one at a time. `None`: skipped, and said so.
+/// Boots one machine at a time with a scenario. `None` after reporting a skip.
 fn run(scenario: &str) -> Option<Seen> {
     static KIT: OnceLock<Result<Kit, String>> = OnceLock::new();
     match KIT.get_or_init(|| Kit::new(Path::new(env!("CARGO_TARGET_TMPDIR")))) {
@@ -59,7 +58,7 @@ fn r10_a_machine_whose_guard_was_killed_is_reset_by_its_watchdog() {
     let Some(seen) = run("guard_killed") else { return };
     reset_in_time(&seen, "the guard was killed");
     by_the_watchdog(&seen);
-    // Nobody stopped the service: only the reset did.
+    // Only the reset stopped the service.
     let alive: Vec<f64> =
         seen.lines.iter().filter(|(_, l)| l.starts_with("MARK alive")).map(|(_, l)| inside(l)).collect();
     assert!(alive.len() > 1, "{}", seen.console());
@@ -87,7 +86,7 @@ fn a_machine_whose_guard_lives_or_ends_in_order_is_not_reset() {
     let _turn = turn::alone();
     let Some(seen) = run("no_reset") else { return };
     assert_eq!(seen.ended, Ended::InOrder, "{}", seen.console());
-    // What a fence by watchdog has to know: the time-out that the driver took.
+    // Fencing by watchdog needs the timeout that the driver accepted.
     let told = seen.mark("MARK told").is_some_and(|(_, told)| told.contains("\"secs\":5}"));
     assert!(told, "{}", seen.console());
     let Some((_, ended)) = seen.mark("MARK guard ended with") else { panic!("{}", seen.console()) };

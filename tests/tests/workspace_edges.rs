@@ -1,8 +1,8 @@
-//! Which crate may use which: the arrows between the workspace's own crates, and everything that
-//! the pure core and the wire's types use. What is not in the golden list is not allowed.
+//! The permitted dependencies between the workspace's crates, and the external dependencies of the pure core
+//! and the wire types. Anything outside the golden list is an error.
 //!
-//! `UPDATE=1 cargo test -p tasuki-tests --test structure workspace_edges` writes the list anew; a new arrow
-//! wants a reason in `docs/decisions`.
+//! `UPDATE=1 cargo test -p tasuki-tests --test structure workspace_edges` regenerates the list. A new edge
+//! needs a reason in `docs/decisions`.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,8 +14,7 @@ use std::{
 
 use crate::workspace::{Dependency, Package, Target, packages};
 
-/// Crates whose dependencies from outside are part of the rule, because they are what keeps them
-/// what they are.
+/// Crates whose external dependencies are restricted too.
 const NARROW: [&str; 4] = ["tasuki-config", "tasuki-core", "tasuki-proto", "tasuki-system"];
 
 fn names<'a>(package: &'a Package, kinds: &[Option<&str>]) -> BTreeSet<&'a str> {
@@ -63,17 +62,17 @@ fn the_core_stays_pure_and_no_arrow_points_up() {
                 assert_eq!(inside, BTreeSet::from(["tasuki-core"]), "{}", package.name);
             }
             "tasuki-looks" => assert_eq!(inside, BTreeSet::from(["tasuki-core", "tasuki-system"])),
-            // A kind of monitor is described where it looks.
+            // Each kind of monitor is described in the crate that implements it.
             "tasuki-config" => assert_eq!(inside, BTreeSet::from(["tasuki-core", "tasuki-looks"])),
             "tasuki-actors" => assert_eq!(inside, BTreeSet::from(["tasuki-core", "tasuki-storage"])),
             "tasuki" => assert!(!inside.contains("tasuki-tests")),
             "tasuki-volume" => {
-                // Itself too, with the rules that its tests take out.
+                // It depends on itself to enable mutations in its tests.
                 let may = BTreeSet::from(["tasuki-core", "tasuki-storage", "tasuki-volume"]);
                 assert!(inside.is_subset(&may), "{}: {inside:?}", package.name);
             }
             "tasuki-sim" => {
-                // Not the node, which would be built anew with every rule that is taken out.
+                // Not the node, which would be rebuilt with the mutations.
                 let may = BTreeSet::from(["tasuki-core", "tasuki-storage", "tasuki-actors", "tasuki-system"]);
                 assert_eq!(inside, may);
             }
@@ -94,7 +93,7 @@ fn the_core_stays_pure_and_no_arrow_points_up() {
     }
 }
 
-/// `cargo install --git` takes no name only where one package has programs.
+/// `cargo install --git` needs no package name only if a single package has binaries.
 #[test]
 fn who_installs_it_gets_the_program_and_its_guard() {
     let is_program = |target: &&Target| target.kind.iter().any(|kind| kind == "bin");

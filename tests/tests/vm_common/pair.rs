@@ -1,4 +1,4 @@
-//! The program that writes in virtual machines, and that looks at what is left.
+//! Locates the program that writes to volumes in virtual machines and checks them afterwards.
 
 use std::{path::PathBuf, process::Command, sync::OnceLock};
 
@@ -13,7 +13,7 @@ pub fn program() -> PathBuf {
 
 fn build() -> PathBuf {
     let mut cargo = Command::new(env!("CARGO"));
-    // Of the whole workspace: for one package alone, what it depends on would be built anew with fewer features.
+    // Build the whole workspace: a single package would rebuild its dependencies with fewer features.
     cargo.args(["build", "--quiet", "--offline", "--workspace", "--example", "pair"]);
     // target/debug/deps/NAME-HASH
     let exe = std::env::current_exe().unwrap();
