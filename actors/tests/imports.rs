@@ -1,5 +1,5 @@
-//! Which files of this crate need each other. A circle of imports can only be understood, and tested, as
-//! a whole: so none may be larger than a person can hold in mind.
+//! Limits the size of import cycles in this crate, because a cycle can only be understood and tested as a
+//! whole.
 
 #![allow(clippy::unwrap_used)]
 
@@ -9,7 +9,7 @@ use std::{
     path::Path,
 };
 
-/// So many files may import each other.
+/// The maximum number of files in a cycle.
 const LARGEST: usize = 4;
 
 /// A file, by its place among the modules: `["ohas", "sync", "link_actor"]`.
@@ -31,7 +31,7 @@ fn read(dir: &Path, at: &Module, found: &mut BTreeMap<Module, String>) {
     }
 }
 
-/// Words, and the signs that paths are made of; without comments, and without the tests at the end.
+/// Identifiers and path punctuation, without comments and trailing tests.
 fn words(text: &str) -> Vec<String> {
     let text = text.split("#[cfg(test)]\nmod").next().unwrap();
     let code = text.lines().map(|line| line.split("//").next().unwrap());
@@ -50,7 +50,7 @@ fn words(text: &str) -> Vec<String> {
     words
 }
 
-/// The paths of the tree of imports that begins at `at`, each after what stands before it; where it ends.
+/// Collects the paths of the `use` tree at `at`, each prefixed with `before`; returns the tree's end.
 fn tree(words: &[String], mut at: usize, before: &[String], found: &mut Vec<Module>) -> usize {
     let mut path = before.to_vec();
     loop {
@@ -79,7 +79,7 @@ fn tree(words: &[String], mut at: usize, before: &[String], found: &mut Vec<Modu
     }
 }
 
-/// What a file names of this crate, in `use` lines and in the middle of its code: the files with it.
+/// The files of this crate that a file refers to, in `use` lines or inline paths.
 fn named(files: &BTreeMap<Module, String>, module: &Module) -> BTreeSet<Module> {
     let words = words(&files[module]);
     let mut found = Vec::new();

@@ -1,4 +1,4 @@
-//! Who may still call: certificates that are listed, revoked or unknown, and servers that were taken out.
+//! Access control for listed, revoked and unknown certificates, and for removed servers.
 
 use std::{
     net::SocketAddr,
@@ -41,7 +41,7 @@ struct Kiki {
 }
 
 impl Kiki {
-    /// Every member reads all words, or only those of before.
+    /// With `reads_all`, the cluster is at the newest feature level; otherwise at an older one.
     async fn serves(reads_all: bool) -> Self {
         let data = tempfile::tempdir().unwrap();
         let identity = create_cluster(data.path(), "demo", &"kiki".into(), &[[127, 0, 0, 1].into()]).unwrap();
@@ -80,7 +80,7 @@ impl Kiki {
         serde_json::from_slice(&output.stdout).unwrap()
     }
 
-    /// What the list says of somebody: role and standing of each certificate.
+    /// The role and status of each certificate listed for this name.
     async fn listed(&self, name: &str) -> Vec<(String, String)> {
         let all = self.json(&["cluster", "certificate", "list"]).await;
         let word = |one: &Value, key: &str| one[key].as_str().unwrap().to_owned();
@@ -172,7 +172,7 @@ async fn a_certificate_ends_also_for_a_connection_that_stands() {
     let (key, name) = (issued.fingerprint().unwrap(), "mei".to_owned());
     kiki.say(Said::IssueCertificate { key, name, role: Role::Viewer, until: WallTime(1) }).await;
     refused(status(&mei).await, "TSK-1128");
-    // What was followed before ends too.
+    // Streams that were already open end too.
     let ended = loop {
         match watched.message().await {
             Ok(Some(_)) => {}
@@ -234,7 +234,7 @@ async fn a_server_calls_with_its_own_key_until_it_is_taken_out() {
     let (forged, _) = kiki.certify(folders[1].path(), "lala");
     refused(status(&calls(&forged).await).await, "TSK-1127");
 
-    // A witness votes, and asks for nothing.
+    // A witness votes, but may make no requests.
     let (mimi, key) = kiki.certify(folders[2].path(), "mimi");
     kiki.joins("mimi", &key).await;
     refused(status(&calls(&mimi).await).await, "TSK-1630");
@@ -244,6 +244,6 @@ async fn a_server_calls_with_its_own_key_until_it_is_taken_out() {
     config.groups.values_mut().for_each(|group| group.servers.retain(|one| one.as_str() != "lala"));
     kiki.say(Said::RemoveServer { server: "lala".into(), config, text: None }).await;
     refused(status(&channel).await, "TSK-1126");
-    // It learns at its start that it was.
+    // It learns of its removal when it starts.
     ProfileClient::new(channel).show(ShowProfileRequest {}).await.unwrap();
 }

@@ -1,5 +1,5 @@
-//! The program itself against the real gRPC face, over the local socket and over mutual TLS, with a
-//! registry in memory behind it.
+//! The command line against the real gRPC server and a fake registry, over the local socket and over mutual
+//! TLS.
 
 use std::{
     fs,
@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::support::{self, FakeNode, Registry, app, app_of};
 
-/// The program, which must not see the environment of whoever runs the tests.
+/// The binary, without the test runner's environment.
 fn tasuki(arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_tasuki"));
     command.args(arguments).env_clear().stdin(Stdio::null());
@@ -39,7 +39,7 @@ fn err(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
-/// Serves the face on the socket of a fresh data folder.
+/// Serves gRPC on the socket of a fresh data directory.
 async fn served(app: App) -> (tempfile::TempDir, CancellationToken) {
     let data = tempfile::tempdir().unwrap();
     let stop = CancellationToken::new();
@@ -85,7 +85,7 @@ async fn a_server_on_standby_is_emptied_and_takes_groups_again() {
     let back = run(&["group", "move", "web", "--to", "kiki"]).await;
     assert_eq!((back.status.code(), err(&back).contains("TSK-1628")), (Some(4), true), "{back:?}");
 
-    // Nobody else could run it now: it is said before, and the group is left alone.
+    // No other server could run the group, so the command warns and leaves it alone.
     let stays = run(&["server", "standby", "lala"]).await;
     assert!(stays.status.success() && err(&stays).contains("web stays on lala"), "{stays:?}");
     assert!(out(&stays).contains("has web"), "{stays:?}");
@@ -132,8 +132,7 @@ async fn ctrl_c_leaves_the_work_going_on_and_says_so() {
     let pid = nix::unistd::Pid::from_raw(i32::try_from(child.id()).unwrap());
     let done = tokio::task::spawn_blocking(move || child.wait_with_output().unwrap());
     while !done.is_finished() {
-        // Until it listens for Ctrl-C the signal would end it otherwise; the handler is set up
-        // together with the wait, so look for it in what the kernel says.
+        // SIGINT would kill it until its handler is installed, so wait for the kernel to list the handler.
         let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
         let caught = status.lines().find_map(|line| line.strip_prefix("SigCgt:")).unwrap_or("0").trim();
         if u64::from_str_radix(caught, 16).unwrap_or(0) & 0b10 != 0 {

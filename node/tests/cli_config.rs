@@ -1,4 +1,4 @@
-//! What an operator pushes loses nothing: neither their own words nor what somebody else has changed.
+//! A configuration push loses neither the operator's comments nor concurrent changes.
 
 use std::{
     fs,
@@ -85,7 +85,7 @@ async fn comments_are_given_back_and_stay_through_commands() {
     }
     assert_eq!(tasuki_config::parse(&shown, "").unwrap().config, served.config());
 
-    // Who may only look sees what it means: there may be secrets in comments.
+    // A viewer sees the configuration without comments, which may contain secrets.
     let viewer = Caller { name: "mei".into(), role: Role::Viewer };
     let seen = served.app.config_show(&viewer).await.unwrap().text;
     assert_eq!(first_line(&seen).1, tasuki_config::to_toml(&served.config()));
@@ -103,7 +103,7 @@ async fn a_file_from_before_undoes_nobodys_change() {
     };
     fs::write(&theirs, named(&shown, "theirs")).unwrap();
     assert_eq!(served.push(&theirs).await.code, Some(0));
-    // Their file says where it is now, so that it can be changed and pushed again.
+    // The push updates the file's base revision, so that it can be edited and pushed again.
     let again = fs::read_to_string(&theirs).unwrap();
     assert_eq!(again, served.show().await);
     fs::write(&theirs, again.replace("\"theirs\"", "\"theirs still\"")).unwrap();
@@ -129,14 +129,14 @@ async fn a_file_from_before_undoes_nobodys_change() {
     assert_eq!((silent.code, silent.err.contains("+# Ask mei first.")), (Some(4), true), "{silent:?}");
     let shown = shown.replace("# Ours.", "# Ours.\n# Ask mei first.");
 
-    // With their change in it there is nothing to lose, whatever its line says.
+    // A file that includes the other change is accepted, whatever its base revision.
     let both = named(&shown, "theirs still").replace("startup = \"always\"", "startup = \"never\"");
     let both = served.file("both.toml", &both);
     let pushed = served.push(&both).await;
     assert_eq!(pushed.code, Some(0), "{pushed:?}");
     assert_eq!(served.config().settings.comment, "theirs still");
 
-    // A file that does not say where it comes from is pushed as it is.
+    // A file without a base revision is pushed as it is.
     let plain = served.file("plain.toml", first_line(&shown).1);
     assert_eq!(served.push(&plain).await.code, Some(0));
     assert_eq!(served.config(), support::config());
@@ -152,7 +152,7 @@ async fn what_stops_is_said_before_anything_does() {
     assert!(dry.out.contains("web    stops, since it is not in the configuration"), "{}", dry.out);
     assert!(!dry.out.contains("\n\n\n"), "{}", dry.out);
     assert!(served.config().groups.contains_key(&"web".into()));
-    // Nobody is there to be asked.
+    // There is no terminal for a prompt.
     let pushed = served.push(&file).await;
     assert_eq!(pushed.code, Some(0), "{pushed:?}");
     assert!(served.show().await.starts_with("[cluster]"), "not every member could read the text");

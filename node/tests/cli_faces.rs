@@ -1,5 +1,5 @@
-//! The commands of other clusters, typed as their operators type them: through links to the program, against the real
-//! gRPC face, with a registry in memory behind it.
+//! The compatibility commands, invoked through links to the binary, against the real gRPC server and a fake
+//! registry.
 
 use std::{
     fs,
@@ -23,7 +23,7 @@ use crate::support::{
     program::{Done, served, willing},
 };
 
-/// The example of the reference, as far as it is printed there.
+/// The example from CLUSTERPRO's manual, as far as it is printed there.
 pub const EXAMPLE: &str = r#"
 [cluster]
 name = "ml-cluster"
@@ -114,7 +114,7 @@ impl Cluster {
         Self::of(registry).await
     }
 
-    /// What is typed at a shell that finds the links.
+    /// Runs a command line through the links.
     pub async fn typed(&self, line: &str) -> Done {
         // What stands in double quotes is one word.
         let parts = line.split('"').enumerate();
@@ -147,7 +147,7 @@ impl Cluster {
         done.out
     }
 
-    /// It says what to use, and changes nothing.
+    /// Asserts that the command names its replacement and changes nothing.
     pub async fn instead(&self, line: &str, remedy: &str) {
         let before = self.state().revision;
         let done = self.typed(line).await;
@@ -178,8 +178,8 @@ async fn clpstat_prints_what_the_reference_prints() {
     let whole = cluster.ok("clpstat").await;
     let reference = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/faces/reference-clpstat.txt");
     let reference = fs::read_to_string(reference).unwrap();
-    // There it prints a word for servers that its own table does not have. Here there is no serial cable, and no
-    // watchdog, of which `userw` speaks.
+    // The manual prints a server state that its own table lacks. This cluster has no serial link, and no
+    // watchdog for `userw`.
     let expected =
         reference.lines().filter(|line| !line.contains("comhb1") && line.trim() != "...").map(|line| {
             let server = line.contains(".....: Normal") || line.contains("userw");
@@ -199,7 +199,7 @@ async fn clpstat_prints_what_the_reference_prints() {
     golden("faces/clpstat-long.txt", &cluster.ok("clpstat --long").await);
     let both = cluster.ok("clpstat -gn").await;
     assert_eq!(both, cluster.ok("clpstat -g").await + &cluster.ok("clpstat -n").await);
-    // As scripts of its users look at it.
+    // Parse it as users' scripts do.
     let healthy = |line: &&str| line.contains("[on server");
     let heartbeats = cluster.ok("clpstat -n").await;
     assert!(heartbeats.lines().filter(healthy).all(|line| line.contains("Online")), "{heartbeats}");

@@ -75,7 +75,7 @@ async fn cluster() -> Cluster {
     Cluster::of(registry).await
 }
 
-/// What is typed, and what comes of it, as in a manual.
+/// A transcript of commands and their output.
 async fn session(cluster: &Cluster, lines: &[&str]) -> String {
     let mut text = String::new();
     for line in lines {
@@ -126,7 +126,7 @@ async fn resources_stop_start_and_move_and_the_lines_say_where() {
     );
     let started = cluster.ok("crsctl start resource apps1").await;
     assert!(started.contains("CRS-2676: Start of 'apps1' on '"), "{started}");
-    // An address and its listener go together, and nothing is said of it.
+    // An address and its listener move together, without output.
     assert_eq!(cluster.ok("srvctl relocate scan -i 1 -n lala").await, "");
     assert_eq!(cluster.owner("scan1").as_deref(), Some("lala"));
     cluster.ok("srvctl relocate scan_listener -i 1").await;

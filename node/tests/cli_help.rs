@@ -1,4 +1,4 @@
-//! The whole surface of the command line as golden text: a change of a word shows in review.
+//! Golden text of the whole command-line help, so that every change shows in review.
 
 use clap::{Command, CommandFactory as _};
 use tasuki::cli::args::CommandLine;

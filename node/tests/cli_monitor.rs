@@ -1,5 +1,4 @@
-//! The program's words for monitors, against the real gRPC face over the local socket, with a registry in memory
-//! behind it.
+//! The monitor commands, against the real gRPC server and a fake registry.
 
 use tasuki_core::registry::state::MonitorState;
 
@@ -39,7 +38,7 @@ async fn a_monitor_is_suspended_and_resumed_and_its_recovery_is_tried() {
     let again = run(&["monitor", "resume", "app-watch"]).await;
     assert!(again.code == Some(4) && again.err.contains("TSK-1636"), "{again:?}");
 
-    // Nobody is there to be asked, and nothing happens.
+    // There is no terminal for a prompt, so nothing happens.
     let unsaid = run(&["monitor", "fail", "app-watch"]).await;
     assert!(unsaid.code == Some(2) && unsaid.err.contains("TSK-1660"), "{unsaid:?}");
     assert!(unsaid.err.contains("a failure on kiki, and app may be restarted"), "{unsaid:?}");

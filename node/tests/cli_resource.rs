@@ -1,5 +1,4 @@
-//! The program's words for resources, types and pools, against the real gRPC face over the local
-//! socket, with a registry in memory behind it.
+//! The resource, type and pool commands, against the real gRPC server and a fake registry.
 
 use std::{
     fs,
@@ -287,7 +286,7 @@ async fn pools_are_added_changed_and_taken_out() {
     cluster.refused(&["pool", "add", "much", "--min", "4"], 1, "TSK-1650").await;
 }
 
-/// Somebody else pushes a configuration just before each proposal arrives.
+/// A node on which a concurrent push precedes every proposal.
 struct Raced(Arc<FakeNode>, AtomicBool);
 
 #[async_trait]

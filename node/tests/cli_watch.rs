@@ -1,4 +1,4 @@
-//! `tasuki watch-database` before a server that speaks as much PostgreSQL as that needs.
+//! `tasuki watch-database` against a minimal mock of PostgreSQL.
 
 use std::{
     io::{Read as _, Write as _},
@@ -13,7 +13,7 @@ use std::{
     thread,
 };
 
-/// A database that everybody may log in to, and that hands on what it is asked.
+/// A database that accepts any login and reports its queries.
 struct Database {
     connect: String,
     asked: mpsc::Receiver<String>,
@@ -70,7 +70,7 @@ fn tasuki(words: &[&str]) -> Output {
     program(Path::new(env!("CARGO_BIN_EXE_tasuki")), words).output().unwrap()
 }
 
-/// By the name that scripts know, with what they say.
+/// Starts it under the name and with the arguments that scripts use.
 fn watch(folder: &Path, id: &str, database: &Database) -> Child {
     let link = folder.join("clp_ora10mon");
     if !link.exists() {

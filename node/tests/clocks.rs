@@ -1,4 +1,4 @@
-//! A server's clock that is led to another one's. The clock here is a number: this machine's is left alone.
+//! Slewing a server's clock towards another's. The clock is simulated; the host's is not touched.
 
 use std::{
     io,
@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::support::{FakeNode, NoAuthority, Registry};
 
-/// kiki's clock: how far it is behind lala's, and what it is being led on by since when.
+/// kiki's clock: its lag behind lala's, and the amount and start of the current slew.
 struct Led(Mutex<(i64, i64, Instant)>);
 
 impl Led {

@@ -1,4 +1,4 @@
-//! The scripts for shells ask for the names of what is in the cluster, and offer them.
+//! The shell completion scripts query the cluster for names and offer them.
 
 use std::{
     env, fs,
@@ -10,8 +10,8 @@ use std::{
 
 use tempfile::TempDir;
 
-/// A folder with the script of a shell, and a program of the same name which says two names, and in the
-/// file `asked` what it was asked.
+/// A directory with a shell's script and a mock binary, which prints two names and records its arguments in
+/// `asked`.
 fn folder(shell: &str) -> TempDir {
     let folder = tempfile::tempdir().unwrap();
     let script =
@@ -25,7 +25,7 @@ fn folder(shell: &str) -> TempDir {
     folder
 }
 
-/// What a shell prints for these words; `None` where it is not here, said aloud.
+/// A shell's output for this input; `None`, after reporting a skip, if the shell is not installed.
 fn said(shell: &str, folder: &Path, words: &str) -> Option<String> {
     let path = format!("{}:{}", folder.display(), env::var("PATH").unwrap_or_default());
     let done = Command::new(shell)

@@ -1,4 +1,4 @@
-//! Wire types there and back, and a page for every code.
+//! Round trips of wire types, and an error page for every code.
 
 use std::path::Path;
 
@@ -25,7 +25,7 @@ use tasuki_core::{
 };
 use tasuki_proto::v1 as wire;
 
-/// To the wire as an `M`, and from there.
+/// Converts to the wire type `M` and back.
 fn there_and_back<M, T: OnWire<M>>(value: T) -> Result<T, Malformed> {
     T::from_wire(value.into_wire())
 }

@@ -1,5 +1,5 @@
-//! What is said about resources, types, pools and monitors, there and back, and a page for every
-//! code of theirs.
+//! Round trips of the wire types for resources, types, pools and monitors, and an error page for each of
+//! their codes.
 
 use std::path::Path;
 
@@ -19,7 +19,7 @@ use tasuki_core::{
 };
 use tasuki_proto::v1 as wire;
 
-/// To the wire as an `M`, and from there.
+/// Converts to the wire type `M` and back.
 fn there_and_back<M, T: OnWire<M>>(value: T) -> Result<T, Malformed> {
     T::from_wire(value.into_wire())
 }

@@ -1,6 +1,6 @@
-//! `docs/grpc.md` says what the `.proto` files say: every service, call and field with its comment, who
-//! may call, and which status which error has. `UPDATE=1 cargo test -p tasuki --test faces grpc_docs`
-//! writes it anew below its mark; what is above is written by hand.
+//! `docs/grpc.md` matches the `.proto` files: every service, call and field with its comment, the required
+//! roles, and the error statuses. `UPDATE=1 cargo test -p tasuki --test faces grpc_docs` regenerates the part
+//! below its marker.
 
 use std::{collections::BTreeMap, env, fmt::Write as _, fs, path::PathBuf};
 

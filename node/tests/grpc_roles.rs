@@ -1,5 +1,5 @@
-//! Who may call what is what the `.proto` files say: every call of every service, over mutual TLS, with
-//! no certificate and with one of each role.
+//! Every call enforces the role that its `.proto` file states, tested over mutual TLS without a certificate
+//! and with one of each role.
 
 use std::{net::SocketAddr, time::Duration};
 
@@ -22,7 +22,7 @@ use crate::{
     support::{self, FakeNode, Registry, app_of},
 };
 
-/// The real face over TLS before a registry in memory.
+/// The real gRPC server over TLS, with a fake registry.
 async fn served() -> (tempfile::TempDir, SocketAddr, Identity) {
     let data = tempfile::tempdir().unwrap();
     let identity = create_cluster(data.path(), "demo", &"kiki".into(), &[[127, 0, 0, 1].into()]).unwrap();
@@ -46,7 +46,7 @@ async fn served() -> (tempfile::TempDir, SocketAddr, Identity) {
 
 async fn connect(address: SocketAddr, tls: ClientTlsConfig) -> Channel {
     let endpoint = Endpoint::from_shared(format!("https://{address}")).unwrap();
-    // A call that waits for something has let its caller in.
+    // A call that blocks has passed authorisation.
     endpoint.timeout(Duration::from_secs(20)).tls_config(tls).unwrap().connect().await.unwrap()
 }
 
@@ -101,12 +101,12 @@ async fn a_strangers_request_is_refused_before_it_is_read() {
     let nobody = ClientTlsConfig::new().ca_certificate(Certificate::from_pem(identity.ca_pem()));
     let channel = connect(address, nobody).await;
     for path in ["/tasuki.v1.Config/Push", "/tasuki.v1.Event/Watch"] {
-        // The channel's own patience ends in `Cancelled`.
+        // The channel's own timeout would give `Cancelled`.
         let status = raw::ask_without_end(channel.clone(), path).await;
         assert_eq!(status.code(), Code::Unauthenticated, "{path}: {status}");
         assert!(status.message().contains("TSK-1631"), "{path}: {status}");
     }
-    // Whoever joins has little to say.
+    // Join requests have a small size limit.
     let status = raw::ask_with(channel, "/tasuki.v1.Join/Join", vec![0; 1 << 20]).await;
     assert_eq!(status.unwrap().code(), Code::OutOfRange);
 }

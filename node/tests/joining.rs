@@ -1,5 +1,5 @@
-//! Servers that join, over the real face: many at once while the cluster is busy and answers get lost, and
-//! those that are refused without a word in the log.
+//! Joins over the real gRPC server: many at once while the cluster is busy and replies get lost, and refusals
+//! that write nothing to the log.
 
 use std::{
     collections::BTreeSet,
@@ -35,7 +35,7 @@ use tonic::{
 
 use crate::support::{self, FakeFleet, FakeNode, Registry};
 
-/// A node that can lose every other question, and the first answer to each server that joins.
+/// A node that can drop every other request, and the first reply to each joining server.
 struct Busy {
     node: Arc<FakeNode>,
     loses: bool,
@@ -96,7 +96,7 @@ struct Cluster {
     identity: Identity,
     node: Arc<Busy>,
     app: App,
-    /// Where nobody of the cluster is, and where kiki is.
+    /// An address without a member, and kiki's.
     members: Vec<String>,
 }
 
@@ -175,7 +175,7 @@ async fn fifteen_servers_join_at_once_while_answers_get_lost() {
     let places: BTreeSet<RaftId> = futures::future::join_all(joins).await.into_iter().collect();
     assert_eq!(places.len(), names.len());
     assert_eq!(cluster.node.lost.lock().unwrap().len(), names.len(), "each lost an answer");
-    // One place each, however often it was asked for.
+    // One Raft id each, however often the join was retried.
     assert_eq!(places.last(), Some(&RaftId(1 + names.len() as u64)));
 }
 
@@ -183,7 +183,7 @@ async fn fifteen_servers_join_at_once_while_answers_get_lost() {
 async fn a_join_that_was_cut_short_is_repeated_with_its_token_by_that_machine_only() {
     let cluster = Cluster::new(false).await;
     let token = cluster.token(None).await.unwrap();
-    // It ends before it has kept the answer.
+    // It exits before it has saved the reply.
     let first = cluster.join("lala", "lala", &token).await.unwrap().1.welcome.raft_id;
     let elsewhere = cluster.join("other", "lala", &token).await.err().unwrap();
     assert_eq!(elsewhere.code(), "TSK-1640", "{elsewhere}");
@@ -213,7 +213,7 @@ async fn what_is_refused_is_never_proposed() {
     cluster.join("new", "lala", &open).await.unwrap();
 }
 
-/// A call of somebody who has nothing, with this name.
+/// A join call under this name, without credentials.
 async fn call(cluster: &Cluster, server: String) -> tonic::Status {
     let ca = Certificate::from_pem(cluster.identity.ca_pem());
     let tls = ClientTlsConfig::new().ca_certificate(ca);

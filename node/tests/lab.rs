@@ -1,4 +1,4 @@
-//! The lab, as somebody types it. Needs no rights; with them, once more without.
+//! The lab, driven through the command line. Needs no privileges; as root, it also runs once unprivileged.
 
 use std::{
     fs,
@@ -21,10 +21,10 @@ use serde_json::Value;
 
 /// A busy machine takes its time.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// Nobody's number on most systems; any that is not root's would do.
+/// The user `nobody` on most systems; any non-root uid would do.
 const NOBODY: u32 = 65534;
 
-/// One lab at a time: three of them would only keep each other waiting.
+/// One lab at a time: concurrent ones would only slow each other down.
 static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
 
 struct Lab {

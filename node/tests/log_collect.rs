@@ -1,4 +1,4 @@
-//! `tasuki log collect`: one archive of all servers, from whichever is asked.
+//! `tasuki log collect` builds one archive of all servers, whichever one is asked.
 
 use std::{fs, path::Path, process::Command, sync::Arc};
 

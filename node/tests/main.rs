@@ -1,4 +1,4 @@
-//! The faces, before a registry in memory: one program, one file a subject.
+//! Tests of the front ends against a fake registry, one file per subject.
 
 #![allow(clippy::unwrap_used)]
 

@@ -83,7 +83,7 @@ fn answers(program: &str) -> bool {
     Command::new(program).arg("-v").output().is_ok()
 }
 
-/// What a program says, its lines joined, and how it ends.
+/// A program's joined output lines and exit status.
 fn said(line: &str) -> String {
     let words: Vec<&str> = line.split(' ').collect();
     let output = Command::new(words[0]).args(&words[1..]).output().unwrap();
@@ -107,7 +107,7 @@ fn apart(resolver: &std::path::Path) {
 }
 
 fn ask() {
-    // Whoever asks knows no other name server.
+    // The client knows no other name server.
     for (question, answer) in [
         ("+short kiki.ha.example", "10.53.0.1"),
         ("+short webshop.HA.example", "10.53.0.80"),
@@ -121,7 +121,7 @@ fn ask() {
     }
     for (question, parts) in [
         ("kiki.ha.example", &["status: NOERROR", "flags: qr aa", "kiki.ha.example. 10 IN A 10.53.0.1"][..]),
-        // Nothing of a kind is another thing than no such name.
+        // A name without records of a type differs from a missing name.
         ("kiki.ha.example AAAA", &["status: NOERROR", "ANSWER: 0", "ha.example. 10 IN SOA ns.ha.example."]),
         ("nobody.ha.example", &["status: NXDOMAIN", "ha.example. 10 IN SOA ns.ha.example."]),
         ("batch.ha.example", &["status: NXDOMAIN"]),
@@ -131,7 +131,7 @@ fn ask() {
         let answer = dig(question);
         assert!(parts.iter().all(|part| answer.contains(part)), "{question}: {answer}");
     }
-    // All of them each time, and another one first.
+    // Every reply has all addresses, in rotating order.
     let turns: Vec<String> = (0..3).map(|_| dig("+short orders-scan.ha.example")).collect();
     let firsts: std::collections::BTreeSet<&str> =
         turns.iter().map(|turn| turn.split(' ').next().unwrap()).collect();
@@ -150,7 +150,7 @@ fn servers_groups_and_the_cluster_have_names_that_programs_find() {
     let folder = tempfile::tempdir().unwrap();
     let resolver = folder.path().join("resolv.conf");
     fs::write(&resolver, "nameserver 10.53.0.53\nsearch ha.example\n").unwrap();
-    // A network is a thread's own.
+    // Network namespaces are per thread.
     let asked = std::thread::spawn(move || {
         apart(&resolver);
         let runtime = Builder::new_current_thread().enable_all().build().unwrap();

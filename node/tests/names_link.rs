@@ -1,5 +1,5 @@
-//! The cluster's names on a link without a name server, asked by another machine of that link: by Avahi, and by
-//! a program that only asks.
+//! The cluster's names over multicast DNS, queried from another machine on the link by Avahi and by a
+//! one-shot client.
 
 use std::{
     fs,
@@ -16,9 +16,9 @@ use tokio::{runtime::Builder, sync::watch, task::spawn_blocking};
 
 use crate::names::registry;
 
-/// Longer than anything here may take; never a measure.
+/// A generous timeout; not a performance target.
 const LIMIT: Duration = Duration::from_secs(60);
-/// A bus of its own, on which everybody may everything.
+/// A private D-Bus without access restrictions.
 const BUS: &str = r#"<!DOCTYPE busconfig PUBLIC "-//freedesktop//DTD D-BUS Bus Configuration 1.0//EN"
  "http://www.freedesktop.org/standards/dbus/1.0/busconfig.dtd">
 <busconfig>
@@ -34,7 +34,7 @@ const BUS: &str = r#"<!DOCTYPE busconfig PUBLIC "-//freedesktop//DTD D-BUS Bus C
 </busconfig>
 "#;
 
-/// Asks everybody for the addresses of a name. (`dig` takes no answer from another place than it has asked.)
+/// Sends a multicast query for a name. (`dig` ignores replies from an address that it did not query.)
 const ASK: &str = r#"
 import socket, sys
 labels = sys.argv[1].encode().split(b".")
@@ -132,7 +132,7 @@ fn ask(folder: &Path) {
     assert_eq!(address(&neighbour, "Orders-Kiki.local"), "10.53.0.1");
     assert_eq!(address(&neighbour, "orders-webshop.local"), "10.53.0.80");
     assert_eq!(address(&neighbour, "orders-scan.local"), "10.53.0.91 10.53.0.92 10.53.0.93");
-    // A machine's own name is the machine's.
+    // The cluster does not answer for a machine's own name.
     assert_eq!(address(&neighbour, "kiki.local"), "");
 
     if ["avahi-daemon", "avahi-browse", "avahi-resolve", "dbus-daemon"].into_iter().all(is_there) {
@@ -177,7 +177,7 @@ fn the_names_are_told_on_the_link_of_who_has_the_address() {
         println!("skipped, because this needs root, iproute2, util-linux and Python");
         return;
     }
-    // A network is a thread's own.
+    // Network namespaces are per thread.
     let asked = thread::spawn(move || {
         unshare(CloneFlags::CLONE_NEWNET).unwrap();
         for line in [

@@ -1,4 +1,4 @@
-//! Whole processes of this program alone: the lab, and a witness.
+//! Tests that run real processes of this binary: the lab and a witness.
 
 #![allow(clippy::unwrap_used)]
 

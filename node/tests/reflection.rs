@@ -1,4 +1,4 @@
-//! Any gRPC client can ask a node what it speaks, in both versions of reflection, and how it is.
+//! A node serves both versions of gRPC reflection, and health checks.
 
 use hyper_util::rt::TokioIo;
 use tasuki::edge::grpc::{bind_uds, routes, serve_uds};

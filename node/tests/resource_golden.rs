@@ -1,4 +1,4 @@
-//! What operators read about resources, types, pools and monitors, as golden text.
+//! Golden output for resources, types, pools and monitors.
 
 use tasuki::{
     app::{Caller, Role, monitors, pools, resources::view as resources, status},
@@ -85,11 +85,11 @@ fn one_word_for_what_an_owner_says() {
         let server = shown.then(|| "kiki".to_owned());
         assert_eq!(state_of(&registry, "db", 1), (word, details.to_owned(), server), "{said:?}");
     }
-    // Just given to its owner, which has not said anything.
+    // Just assigned; its owner has not reported yet.
     assign(&mut registry, "Shop#1", "lala");
     let lala = || Some("lala".to_owned());
     assert_eq!(state_of(&registry, "Shop", 1), ("OFFLINE", "STARTING".to_owned(), lala()));
-    // A local one that nobody runs still has its server.
+    // A local resource keeps its server while offline.
     assert_eq!(state_of(&registry, "agent", 3), ("OFFLINE", String::new(), Some("mimi".to_owned())));
     assert_eq!(state_of(&engine(), "Shop", 1), ("OFFLINE", String::new(), None));
 }

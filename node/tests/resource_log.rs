@@ -1,4 +1,4 @@
-//! `tasuki resource log`: what programs printed, from whichever server is asked.
+//! `tasuki resource log` returns programs' output, whichever server is asked.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

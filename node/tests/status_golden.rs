@@ -1,4 +1,4 @@
-//! What operators read, for the situations that matter, as golden text.
+//! Golden status output for the important situations.
 
 use proptest::prelude::*;
 use tasuki::{
@@ -49,7 +49,7 @@ fn three_servers_and_everything_runs() {
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// The first line of the status and `plan --matrix` speak of the same thing.
+    /// The first line of the status agrees with `plan --matrix`.
     #[test]
     fn whether_one_more_server_may_be_lost_is_what_the_matrix_says(
         members in 1..=3_usize,
@@ -107,7 +107,7 @@ fn one_server_is_gone_and_no_more_may_be_lost() {
     golden("explain/one_gone.txt", &explained(&registry));
 }
 
-/// One cable of lala is out, and beats from mimi come so late that the knob is too tight for them.
+/// One of lala's links is down, and mimi's heartbeats are too late for the current `detect`.
 #[test]
 fn a_server_with_a_bad_path_is_up_with_caution_and_late_beats_are_warned_of() {
     let mut registry = Registry::running();

@@ -1,4 +1,4 @@
-//! Every intention can be said over gRPC and on the command line, and nothing else can.
+//! gRPC and the command line offer exactly the operations of the service layer.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use tasuki::{
     edge::grpc::calls,
 };
 
-/// What is said about processes of this machine rather than about a cluster.
+/// Commands about local processes rather than a cluster.
 const OTHER_WORDS: &[&str] =
     &["lab", "witness", "watch-database", "faces", "guard", "node", "__names", "__stand-in", "__demo-http"];
 /// Between servers, or between a server and a witness.

@@ -1,4 +1,4 @@
-//! The web manager, asked as a browser asks it, before a registry in memory.
+//! HTTP tests of the web manager against a fake registry.
 
 use std::sync::Arc;
 
@@ -52,7 +52,7 @@ impl Server {
         Self::with(data, identity, FakeNode::new(registry, true))
     }
 
-    /// Does what a plan says that it would do; the page after it.
+    /// Confirms a planned action; returns the resulting page.
     async fn agree(&self, cookie: &str, asked: &str, command: &str) -> String {
         let (status, plan) = self.get(&format!("/plan?{asked}"), cookie).await;
         assert!(status == StatusCode::OK && plan.contains(&format!("<code>{command}</code>")), "{plan}");
@@ -247,7 +247,7 @@ async fn a_plan_comes_before_its_deed_and_is_shown_again_when_it_has_changed() {
     let stop = "do=stop&group=web";
     let (status, plan) = server.get(&format!("/plan?{stop}"), &cookie).await;
     assert!(status == StatusCode::OK && plan.contains("<code>tasuki group stop web</code>"), "{plan}");
-    // Meanwhile somebody else moves it.
+    // Meanwhile another operator moves it.
     let root = Caller { name: "root".into(), role: Role::Admin };
     server.app.group_move(&root, "web".into(), Some("lala".into()), false, String::new()).await.unwrap();
     let before = server.app.applied().revision;
@@ -288,7 +288,7 @@ async fn monitors_are_suspended_for_a_while_and_look_again() {
     assert!(server.get("/monitors", &cookie).await.1.contains("suspended until"));
     server.agree(&cookie, "do=monitor-resume&monitor=ping", "tasuki monitor resume ping").await;
     assert!(suspended().is_none());
-    // What each server's guard does by itself is no monitor of the registry.
+    // The guard's built-in monitor is not in the registry.
     let (_, plan) = server.get("/plan?do=monitor-suspend&monitor=userw", &cookie).await;
     let form = format!("do=monitor-suspend&monitor=userw&plan={}", hidden(&plan, "plan"));
     let (status, _, text) = server.post("/do", &cookie, &form).await;
@@ -422,7 +422,7 @@ async fn a_session_counts_on_every_member_and_ends_with_the_certificate() {
     for server in [&kiki, &lala] {
         assert_eq!(server.get("/", &cookie).await.0, StatusCode::OK);
     }
-    // A letter more, or a word that was vouched for something else.
+    // An altered cookie, or a token signed for another purpose.
     let mut other = cookie.clone();
     other.insert("__Host-tasuki=".len() + 4, 'A');
     assert_eq!(lala.get("/", &other).await.0, StatusCode::UNAUTHORIZED);
@@ -433,7 +433,7 @@ async fn a_session_counts_on_every_member_and_ends_with_the_certificate() {
         assert!(status == StatusCode::UNAUTHORIZED && text.contains("revoked"), "{text}");
         assert_eq!(server.get("/", &by_root).await.0, StatusCode::OK);
     }
-    // Another cluster believes none of it.
+    // Another cluster accepts none of these.
     assert_eq!(Server::new().get("/", &by_root).await.0, StatusCode::UNAUTHORIZED);
 }
 
@@ -474,7 +474,7 @@ async fn a_password_lets_one_person_in_until_it_is_another_one() {
     for server in [&kiki, &lala] {
         assert!(server.get("/", &cookie).await.1.contains("mei (operator)"));
     }
-    // Whoever guesses waits; the browser that is known does not.
+    // Repeated failures are throttled; a known browser is not.
     let mut guesses = 0;
     while lala.post("/login", "", &form("guess")).await.0 != StatusCode::TOO_MANY_REQUESTS {
         guesses += 1;
@@ -510,7 +510,7 @@ async fn an_open_page_goes_on_at_another_server() {
     }
     assert!(told.contains("event: part\ndata: how ") && told.contains("event: part\ndata: top "), "{told}");
     let pass = told.split("event: pass\ndata: ").nth(1).unwrap().lines().next().unwrap();
-    // What changes is told, and nothing else.
+    // Only changes are sent.
     let root = Caller { name: "root".into(), role: Role::Admin };
     kiki.app.group_stop(&root, "web".into(), false, String::new()).await.unwrap();
     let mut then = String::new();
@@ -518,7 +518,7 @@ async fn an_open_page_goes_on_at_another_server() {
         then.push_str(std::str::from_utf8(&events.next().await.unwrap().unwrap()).unwrap());
     }
     assert!(then.contains("Offline") && !then.contains("event: pass"), "{then}");
-    // Its page shows the pass there, from another site.
+    // Its page presents the pass there, cross-site.
     let form = format!("pass={pass}&page=%2Fgroup%2Fweb");
     let go_on = || {
         Request::post("/go-on")

@@ -1,5 +1,5 @@
-//! What would follow, what changed and what was decided, as operators read it: the program itself
-//! against the real gRPC face, with a registry in memory behind it.
+//! The output of forecasts, history and decisions: the binary against the real gRPC server and a fake
+//! registry.
 
 use std::{
     collections::BTreeSet,
@@ -163,7 +163,7 @@ impl Node for WithJournal {
         self.0.propose(author, command, reason, read).await
     }
 
-    /// Everybody is heard, or a lost server would take the quorum.
+    /// All servers are reachable; otherwise losing one would lose the quorum.
     fn view(&self) -> Arc<View> {
         Arc::new(support::view(&["lala", "mimi"]))
     }

@@ -1,5 +1,5 @@
-//! A whole witness process on loopback addresses, and the servers' side of it: what was
-//! acknowledged is there, exactly one of many is first, and strangers are told why not.
+//! A real witness process on loopback, and its client: acknowledged writes persist, exactly one concurrent
+//! claim wins, and unauthorised callers get a reason.
 
 use std::{
     fs,
@@ -27,7 +27,7 @@ use tonic::transport::Endpoint;
 
 const PAIR: Mode = Mode::Pair(RaftId(1), RaftId(2));
 
-/// A cluster of two servers that are not there, and its witness's place.
+/// A cluster of two absent servers, and its witness's address.
 struct Pair {
     config: ClusterConfig,
     kiki: Identity,
@@ -154,7 +154,7 @@ async fn r14_of_many_claims_at_once_exactly_one_is_done() {
             let done = loop {
                 match client.swap(&witness, Some(&before), &after).await {
                     Ok(outcome) => break outcome == Swap::Done,
-                    // Unclear: what stands there now says whether it was done (R16).
+                    // Indeterminate: the current record shows whether it was applied (R16).
                     Err(RegisterError::Unreachable(_)) => match client.read(&witness).await {
                         Ok(now) if now.as_ref() != Some(&before) => break now.as_ref() == Some(&after),
                         _ => {}
@@ -222,13 +222,13 @@ async fn r24_strangers_are_refused_with_the_reason() {
     };
     assert!(why.contains("certificate belongs to another cluster") && why.contains("TSK-1111"), "{why}");
 
-    // A person of the right cluster, and somebody without a certificate.
+    // An operator of the right cluster, and a client without a certificate.
     let person = pair.kiki.issue_operator("aoi", Role::Admin, Duration::from_secs(3600)).unwrap().0;
     let status = call(&pair, &person, pair.kiki.lineage().as_str()).await;
     assert_eq!(status.code(), tonic::Code::PermissionDenied, "{status}");
     assert!(status.message().contains("only servers"), "{status}");
 
-    // A server of the right cluster with the registry of an older life.
+    // A server of the right cluster with an old cluster ID.
     let channel = Endpoint::from_shared(format!("https://{}", place(&pair))).unwrap();
     let channel = channel.tls_config(pair.kiki.client_tls(&"mimi".into())).unwrap().connect().await.unwrap();
     let request = wire::ReadTieBreakRequest { lineage: "an-older-one".into() };

@@ -4,7 +4,7 @@
 //! Each size runs in a process of its own, so that its peak memory is its own. The figures are
 //! for the deciding alone; the registry is filled through the real `apply` before.
 
-// What the crate itself may not do is what a benchmark is for.
+// A benchmark needs the methods and types that the pure crate itself may not use.
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, clippy::disallowed_types)]
 
 #[path = "../tests/common/mod.rs"]
@@ -17,7 +17,7 @@ use tasuki_core::{config::*, ids::*};
 
 const ROUNDS: usize = 11;
 
-/// Numbers that look random and are the same each time (xorshift).
+/// A deterministic pseudo-random generator (xorshift).
 struct Dice(u64);
 
 impl Dice {
@@ -39,7 +39,7 @@ fn config(resources: usize, servers: usize) -> ClusterConfig {
             let depends_on = Some((0..n).map(member).collect());
             (member(n), ResourceConfig { depends_on, ..exec() })
         });
-        // A third of the groups asks something of an earlier one.
+        // A third of the groups depend on an earlier one.
         let on = |dice: &mut Dice| Named::Resource(ResourceName::new(format!("r{}-0", dice.below(group))));
         let start = match group % 9 {
             0 if group > 0 => {

@@ -1,5 +1,5 @@
-//! Decisions as stories and by their properties: one program, one file a subject.
-//! `cargo test -p tasuki-core --test decisions golden_placement` runs one file's.
+//! Scenario and property tests of the decisions, one file per subject. `cargo test -p tasuki-core --test
+//! decisions golden_placement` runs one.
 
 #![allow(clippy::unwrap_used)]
 

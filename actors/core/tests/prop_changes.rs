@@ -1,4 +1,4 @@
-//! What is said beforehand of a new configuration is what happens in a group that runs.
+//! The forecast for a new configuration matches what happens in a running group.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -20,7 +20,7 @@ use tasuki_core::{
 
 const NAMES: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
 
-/// By type, version of its settings, and whom it names as what it depends on: later names only.
+/// A resource's type, settings version and dependencies (later names only).
 type Given = (u8, u8, Option<Vec<usize>>);
 
 fn group() -> impl Strategy<Value = GroupConfig> {
@@ -58,7 +58,7 @@ fn kind(what: u8, version: u8) -> ResourceKind {
     }
 }
 
-/// All that is asked of the resources until nothing is asked any more, each done at once.
+/// Completes every requested action at once until none remain; returns them all.
 fn settle(life: &mut Lifecycle, first: Event) -> Vec<Action> {
     let (mut events, mut asked) = (vec![first], Vec::new());
     while let Some(event) = events.pop() {

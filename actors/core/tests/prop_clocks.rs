@@ -1,5 +1,5 @@
-//! R9 with clocks that are slewed: whatever two servers' clocks do within the rate that Linux allows,
-//! what a lease allowed has ended in real time before anybody may take over.
+//! R9 with slewed clocks: for any drift that Linux allows, a lease holder has stopped in real time before a
+//! takeover may begin.
 
 use std::time::Duration;
 
@@ -15,8 +15,8 @@ fn real(counted: Duration, rate: i64) -> f64 {
     counted.as_secs_f64() * MILLION as f64 / (MILLION + rate) as f64
 }
 
-/// The latest moment, counted by the holder, at which something of it may run: its own lease and budget,
-/// or the reset by a watchdog that was petted in the last moment that was allowed.
+/// The latest time, by the holder's clock, at which its resources may run: lease plus budget, or the reset by
+/// a watchdog that was petted at the last permitted moment.
 fn holder_ends(timing: &Timing) -> Duration {
     timing.lease + timing.guard_budget + timing.watchdog_cost()
 }
@@ -52,7 +52,7 @@ proptest! {
         prop_assert!(ended <= taken_over, "{ended} s and {taken_over} s with {timing:?}");
     }
 
-    /// The margin is not only enough: 2 ms less and two clocks exist with which it is not.
+    /// The margin is tight: with 2 ms less, some pair of clocks violates it.
     #[test]
     fn r9_a_smaller_margin_is_refused_and_would_not_do(timing in times()) {
         let margin = timing.least_clock_margin() - Duration::from_millis(2);

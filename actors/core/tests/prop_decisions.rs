@@ -1,9 +1,9 @@
-//! The decisions together, without any I/O: registry, placement, ladder and the groups' lives on
-//! several servers, through random crashes, restarts, failures, operators and late decisions.
+//! The registry, placement, escalation and group lifecycles together, without I/O, under random crashes,
+//! restarts, failures, operator commands and delayed decisions.
 //!
-//! Always: no resource runs on two servers (R13); what a decision read and has moved on changes
-//! nothing (R12). At the end, when the faults stop: everything wanted runs, whatever has failed before,
-//! and deciding again gives nothing. `PROPTEST_CASES=10000` looks longer.
+//! Safety: no resource runs on two servers (R13), and a stale decision has no effect (R12). Liveness: once
+//! the faults stop, everything that should run does, and the leader has no further decisions.
+//! `PROPTEST_CASES=10000` searches longer.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -30,7 +30,7 @@ const SERVERS: [&str; 3] = ["kiki", "lala", "mimi"];
 const GROUPS: [&str; 2] = ["web", "mail"];
 const MONITORS: [&str; 2] = ["db-watch", "uplink"];
 
-/// One random thing. Numbers choose among what is there, whatever it is then.
+/// A random event. Its numbers select among whatever exists at that time.
 #[derive(Clone, Debug)]
 enum Step {
     /// The leader decides; the decisions arrive later, or never.
@@ -45,7 +45,7 @@ enum Step {
     Finish(usize, bool),
     /// A server loses power.
     Crash(usize),
-    /// A server whose lease has run out is judged.
+    /// A server whose lease has expired is declared dead.
     Judge(usize),
     /// A server boots.
     Boot(usize),
@@ -53,7 +53,7 @@ enum Step {
     Restart(usize),
     /// A program ends by itself.
     End(usize),
-    /// A monitor on a server finds what it watches bad, or all of them are well again.
+    /// A monitor on a server fails, or all of them recover.
     Find(usize, usize),
     Mend,
     /// An operator starts, stops or moves a group.
@@ -324,7 +324,7 @@ impl World {
         self.operations.retain(|(on, ..)| *on != server);
     }
 
-    /// As the groups' keeper and the group actors do: one life for each ownership, adopting what runs.
+    /// Like the real actors: one lifecycle for each ownership, which adopts running resources.
     fn look(&mut self, server: usize) {
         if !self.servers[server].power {
             return;

@@ -1,9 +1,9 @@
-//! Every kind of dependency with every modifier, on names and on types, among groups, instances and
-//! pools, through losses, restarts in place, checks that find something half well, operators and
-//! suspensions: it always comes to rest, nobody waits for ever to stop, the same input gives the
-//! same decisions, and what is said about each unit agrees with what is done.
+//! Every kind of dependency with every modifier, on names and types, among groups, instances and pools, under
+//! server losses, local restarts, degraded health checks, operator commands and maintenance. The cluster
+//! always settles, no stop waits for ever, decisions are deterministic, and each unit's explanation matches
+//! them.
 //!
-//! `PROPTEST_CASES=20000` looks longer.
+//! `PROPTEST_CASES=20000` searches longer.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -70,7 +70,7 @@ fn kind(number: u8, [a, b, c]: [bool; 3]) -> StartKind {
     }
 }
 
-/// A resource by its number, or its type. Only what came before, so that there is no circle.
+/// An earlier resource, by number or type, so that there is no cycle.
 fn named(index: usize, on: usize, by_type: bool) -> Option<Named> {
     let by_name = (on < index).then(|| Named::Resource(ResourceName::new(format!("r{on}"))));
     if by_type { Some(Named::Type(TYPES[on % 3].into())).filter(|_| index > 2) } else { by_name }
@@ -93,7 +93,7 @@ fn config(units: &[Unit]) -> ClusterConfig {
     config.pools.insert("iron".into(), pool(0, 2));
     for (index, unit) in units.iter().enumerate() {
         let name = ResourceName::new(format!("r{index}"));
-        // What names a type must not be of one, or it would wait for its equals.
+        // A unit that depends on a type must not have one, or it would wait for its peers.
         let typed = unit.start.iter().any(|s| s.1) || unit.stop.iter().any(|s| s.1);
         let type_name = if typed { None } else { Some(TypeName::from(TYPES[unit.type_name])) };
         let resource =
@@ -172,7 +172,7 @@ enum Step {
     Start(usize),
     Move(usize, usize),
     Fail(usize),
-    /// A member leaves ONLINE, and comes back before anybody has looked, or after.
+    /// A member leaves ONLINE, and returns before or after the next decision.
     Flap(usize, bool),
     Suspend(bool),
     /// The leader decides, and that gets through or not.
@@ -271,7 +271,7 @@ fn obey(plain: &mut Plain, unit: &GroupName) {
     }
 }
 
-/// Restarts in place come to an end, then everybody comes to rest.
+/// Completes local restarts, then lets the cluster settle.
 fn rest(plain: &mut Plain) {
     for unit in plain.state.groups.keys().cloned().collect::<Vec<_>>() {
         let pending = plain.state.groups[&unit].report.as_ref().is_some_and(|report| {
@@ -289,7 +289,7 @@ fn rest(plain: &mut Plain) {
     agree(plain);
 }
 
-/// What is said about each unit agrees with what is so and with what is decided: nothing, now.
+/// Each unit's explanation matches the state, and no decision is pending.
 fn agree(plain: &Plain) {
     let input = Input { state: &plain.state, fit: &plain.fit, since_start: Duration::from_secs(3600) };
     for (unit, entry) in &plain.state.groups {
@@ -335,8 +335,8 @@ proptest! {
     }
 }
 
-/// Found by the property: what stops first was pulled up again before the other's owner had obeyed, and
-/// had to stop again, for ever.
+/// A regression: the dependant that stops first was pulled up again before the other's owner had obeyed, and
+/// so restarted for ever.
 #[test]
 fn what_stops_first_is_not_pulled_up_while_the_other_is_stopping() {
     let unit = |shape, host, wanted| Unit {

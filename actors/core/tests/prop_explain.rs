@@ -1,7 +1,7 @@
-//! Explanations and forecasts over random clusters at random moments: there is one for every unit,
-//! it has words for every server, and it is true of what the decision does.
+//! Explanations and forecasts over random clusters: every unit has one, it covers every server, and it
+//! matches the decision.
 //!
-//! `PROPTEST_CASES=20000` looks longer.
+//! `PROPTEST_CASES=20000` searches longer.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -72,7 +72,7 @@ fn config(servers: usize, units: &[Unit]) -> ClusterConfig {
         let name = ResourceName::new(format!("r{index}"));
         let hosts: BTreeSet<usize> = unit.hosts.iter().map(|host| (host - 1) % servers + 1).collect();
         let hosts: Vec<ServerName> = hosts.into_iter().map(server_name).collect();
-        // Only on what came before it, so that there is no circle.
+        // Depend only on earlier units, so that there is no cycle.
         let needs = unit.needs.iter().filter(|(on, _)| *on < index);
         let on = |on: &usize| Named::Resource(ResourceName::new(format!("r{on}")));
         let start: Vec<_> =
@@ -193,7 +193,7 @@ fn take(plain: &mut Plain, step: &Step) {
     }
 }
 
-/// What is said of a unit against what there is, looked at without the decision.
+/// Checks a unit's explanation against the state, independently of the decision.
 fn check(plain: &Plain, unit: &GroupName, said: &Report) {
     let entry = &plain.state.groups[unit];
     let ownership = &entry.ownership.value;
@@ -378,7 +378,7 @@ proptest! {
         for one in &said.interruptions {
             prop_assert_eq!(one.to.as_ref(), plain.owner(&one.group), "{}", one.group);
         }
-        // Whatever is not named is untouched.
+        // Groups that the forecast does not name are untouched.
         for (name, entry) in &before.groups {
             if !said.interruptions.iter().any(|one| one.group == *name) {
                 prop_assert_eq!(plain.owner(name), entry.ownership.value.owner.as_ref(), "{}", name);

@@ -1,7 +1,6 @@
-//! Placement over random small clusters: what must always hold, and a solver that knows nothing
-//! of the decision and tries every way to place everything.
+//! Placement over random small clusters, checked against invariants and an independent brute-force solver.
 //!
-//! `PROPTEST_CASES=20000` looks longer.
+//! `PROPTEST_CASES=20000` searches longer.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -73,7 +72,7 @@ pub fn config(servers: usize, units: &[Unit]) -> ClusterConfig {
                 hosts.push(host);
             }
         }
-        // Only on what came before it, so that there is no circle.
+        // Depend only on earlier units, so that there is no cycle.
         let needs: Vec<(usize, StartKind)> =
             unit.needs.iter().filter(|(on, _)| *on < index).map(|(on, k)| (*on, kind(*k))).collect();
         let start = needs
@@ -129,8 +128,7 @@ fn hard(units: &[Unit], index: usize) -> Vec<(usize, bool)> {
         .collect()
 }
 
-/// Tries every placement of all units on the servers that are up: one in which all of these run
-/// and something more.
+/// Searches all placements for one that runs all of `runs` and more.
 pub fn better(plain: &Plain, units: &[Unit], runs: &BTreeSet<usize>) -> Option<String> {
     let up: Vec<ServerName> = plain.fit.iter().cloned().collect();
     let choices = up.len() + 1;
@@ -177,7 +175,7 @@ pub fn running(plain: &Plain, units: &[Unit]) -> BTreeSet<usize> {
     (0..units.len()).filter(|index| plain.online(&unit_name(units, *index))).collect()
 }
 
-/// What must hold whenever nothing more is to be done.
+/// The invariants of a settled cluster.
 pub fn check(plain: &Plain, units: &[Unit]) {
     assert!(plain.decisions().is_empty(), "deciding again gives nothing");
     for index in running(plain, units) {
@@ -388,8 +386,8 @@ proptest! {
             for (unit, why) in &plain.interruptions {
                 prop_assert!(!why.is_empty(), "{unit} was stopped without a reason");
             }
-            // A server that comes or a start takes nothing away from what ran, except what may be
-            // placed anew because it shares a server with what it avoids.
+            // A boot or a start stops nothing that ran, except units that may move because they share a
+            // server with one that they avoid.
             if matches!(step, Step::Boot(_) | Step::Start(_)) {
                 for (unit, server) in owners {
                     let avoids = units[unit].needs.iter().any(|(_, number)| {

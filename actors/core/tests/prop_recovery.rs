@@ -1,15 +1,14 @@
-//! What always holds of a group on its owner, through random failures, ends, checks, findings of
-//! monitors, steady times, resets and a release:
+//! Invariants of a group on its owner, under random failures, exits, health checks, monitor results, stable
+//! periods, resets and a release:
 //!
-//! - no rung of the ladder is skipped: it is given up only when retries or restarts are used up, or
-//!   when it failed too often; and none is climbed twice;
-//! - counters start again only after the set time, or by an operator;
-//! - one thing at a time is asked of a resource; what it needs runs before it starts, and nothing
-//!   that depends on it runs when it is stopped;
-//! - a monitor's restart stops what depends on its target, and nothing else;
-//! - at the end, when nothing fails any more, everything runs, or everything has stopped.
+//! - no escalation step is skipped or repeated: the group gives up only when retries or restarts are
+//!   exhausted, or after too many failures;
+//! - counters reset only after the configured time, or by an operator;
+//! - a resource has one operation at a time, starts after its dependencies and stops after its dependants;
+//! - a monitor's restart stops only its target and the target's dependants;
+//! - once failures end, everything runs or everything has stopped.
 //!
-//! `PROPTEST_CASES=100000` looks longer.
+//! `PROPTEST_CASES=100000` searches longer.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -45,7 +44,7 @@ enum Step {
     End(usize),
     /// A check of one that runs answers.
     Check(usize, u8),
-    /// A monitor finds resources bad, or is well again.
+    /// A monitor fails for some resources, or recovers.
     Find(usize, u8),
     Mend(usize),
     /// Time passes.
@@ -97,7 +96,7 @@ fn monitor(index: usize) -> MonitorName {
     MonitorName::new(format!("m{index}"))
 }
 
-/// The group, and what a witness knows of it by itself.
+/// The group, and an independent model of its state.
 struct World {
     rules: BTreeMap<ResourceName, Rules>,
     needs: BTreeMap<ResourceName, BTreeSet<ResourceName>>,
@@ -112,7 +111,7 @@ struct World {
     /// What the last finding of each monitor concerned, and what the last restart may stop.
     concerned: BTreeMap<MonitorName, BTreeSet<ResourceName>>,
     may_stop: BTreeSet<ResourceName>,
-    /// What was to be stopped and has not yet: that is tried again, whatever was found since.
+    /// Pending stops, which are retried regardless of later monitor results.
     to_stop: BTreeSet<ResourceName>,
     releasing: bool,
     released: bool,
@@ -249,12 +248,12 @@ impl World {
         }
     }
 
-    /// A failure of a resource: exactly the rung that is due follows.
+    /// A resource fails: exactly the next escalation step must follow.
     fn fails(&mut self, name: &ResourceName, kind: FailureKind, event: Event) {
         let rules = self.rules[name].clone();
         let before = self.life.failed().cloned();
         let used = self.retries.get(name).copied().unwrap_or_default();
-        // What could not be stopped is welcome to end.
+        // The exit of a resource that could not be stopped is not a failure.
         let unstoppable = (name, ResourceState::OfflineFailure);
         let unstoppable = self.life.resources().any(|(name, state, _)| (name, state) == unstoppable);
         let ignored = self.releasing || self.life.is_restarting(name) || unstoppable;
@@ -386,7 +385,7 @@ proptest! {
         match failed {
             None if world.releasing => prop_assert!(world.released),
             None => prop_assert!(everything && world.life.state() == GroupState::Online),
-            // What a monitor gave up on runs on.
+            // A resource that a monitor gave up on keeps running.
             Some(FailureKind::Found) => prop_assert!(everything && world.life.state() == GroupState::Error),
             Some(_) => prop_assert!(!world.released && world.life.state() == GroupState::Error),
         }

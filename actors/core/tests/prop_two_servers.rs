@@ -1,9 +1,9 @@
-//! The tie-break of two in a small model of Raft: three servers, of which any may vote, the record,
-//! swaps that arrive late or never, crashes, cuts, claims at any moment, and leaders that change the
-//! voters as they like. The decisions are the real ones: `claim`, `roster`, `gate`, `alone`.
+//! The two-node tie-break in a small Raft model: three potential voters, the record, delayed or lost swaps,
+//! crashes, partitions, claims at any moment, and arbitrary membership changes. It uses the real decisions:
+//! `claim`, `roster`, `gate`, `alone`.
 //!
-//! Always: what is committed is never undone (R14 to R17, R19). `PROPTEST_CASES=100000` looks longer.
-//! With one of the rules taken out, the same walk finds the loss.
+//! A committed entry is never undone (R14 to R17, R19). Disabling any one rule makes the same search find a
+//! loss. `PROPTEST_CASES=100000` searches longer.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,7 +35,7 @@ struct Entry {
     what: What,
 }
 
-/// A rule that is taken out.
+/// A disabled rule.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Fault {
     None,
@@ -75,7 +75,7 @@ struct Server {
 struct Swap {
     from: Option<Record>,
     to: Record,
-    /// Whose claim it is, in which life.
+    /// The claiming server and its incarnation.
     claim: Option<(usize, u32)>,
 }
 
@@ -371,7 +371,7 @@ impl World {
         self.advance(i)
     }
 
-    /// A claim at any moment: whether the other one is lost is nothing that safety may rest on.
+    /// A claim at any moment: safety must not depend on the other server being dead.
     fn claim(&mut self, i: usize) {
         let record = self.record.clone();
         let server = &mut self.servers[i];
@@ -384,7 +384,7 @@ impl World {
         }
         if let Ok(next) = claim(record.as_ref(), &own) {
             self.claims += 1;
-            // As the members' actor sees it: what this leader read before counts for nothing.
+            // As in the members' actor, this leader's earlier reads are discarded.
             (server.reading, server.write) = (None, None);
             if record.as_ref() == Some(&next) {
                 server.won = Some(next.number);

@@ -1,5 +1,4 @@
-//! A witness is a member that nothing is placed on: not by a definition that wants every server,
-//! not by a pool, not by mistake.
+//! Nothing is ever placed on a witness: not by a definition for all servers, by a pool, or by mistake.
 
 use std::collections::BTreeSet;
 

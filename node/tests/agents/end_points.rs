@@ -1,4 +1,4 @@
-//! A listener that reads from a file where to listen, and learns of a change while it runs.
+//! A listener that reads its endpoints from a file, and is notified of changes while it runs.
 
 use std::{collections::BTreeMap, fs, os::unix::fs::PermissionsExt as _};
 
@@ -18,7 +18,7 @@ pub const TESTS: &[Test] = &[
     ("a_template_that_cannot_be_used_is_told_and_changes_nothing", wrong),
 ];
 
-/// Notes what it reads: at its start, and whenever it is told to.
+/// Records what it reads, at its start and on each notification.
 const DOOR: &str = r#"
 cd "$(dirname "$0")"
 read_it() { cat run/made/door.conf >> seen; echo . >> seen; }
@@ -74,7 +74,7 @@ fn learns() {
     server.restart();
     assert_eq!(server.reload(&second).unwrap(), Reload::Known, "the next node knows what was read");
 
-    // What was written and not told is told by the next one.
+    // The next node sends a notification that was left pending.
     second.environment.insert("_CRS_PORT".into(), "1522".into());
     let reload =
         second.environment.insert("_CRS_END_POINTS_RELOAD".into(), "echo no such server; exit 3".into());

@@ -1,7 +1,6 @@
-//! Agents and action scripts as this server runs them, among them some of Debian's own agents, in a network and
-//! with mounts that only this process sees.
+//! Runs agents and action scripts, including some of Debian's, in private network and mount namespaces.
 //!
-//! Programs are started through this very binary, so it has a runner of its own. It takes filter words.
+//! Programs are started through this binary, so it has its own test runner, which accepts name filters.
 #![allow(clippy::unwrap_used)]
 
 mod end_points;

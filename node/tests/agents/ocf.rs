@@ -1,4 +1,4 @@
-//! Agents of the Open Cluster Framework: one that says and does what it is told, and real ones.
+//! OCF agents: a scripted mock, and real ones.
 
 use std::{fs, path::Path, process::Command, time::Instant};
 
@@ -90,7 +90,7 @@ fn life() {
     let started = log.lines().filter(|line| line.starts_with("start")).count();
     assert_eq!(started, 1, "what is up is not started again: {log}");
     assert!(log.lines().all(|line| line.ends_with(" 0")), "first looks, all of them: {log}");
-    // What no configuration speaks of any more is stopped by what was recorded.
+    // A resource that is no longer configured is stopped from its record.
     server.start(&order).unwrap();
     server.clean(&order).unwrap();
     assert!(!server.runs(&order));
@@ -164,7 +164,7 @@ fn adopted() {
     server.stop(&thing(&server, &[])).unwrap();
 }
 
-/// `size` can change in what runs, `start` cannot; and it says which.
+/// `size` is reloadable and `start` is not, as its metadata declares.
 const RELOADS: &str = r#"
 if [ "$1" = meta-data ]; then
     echo '<resource-agent name="sized"><parameters><parameter name="size" reloadable="1"><content type="string"/>'
@@ -256,7 +256,7 @@ fn roles() {
     assert!(!server.runs(&role) && server.runs(&instance));
     assert_eq!(server.remarks(&role), [""; 0]);
 
-    // What is not demoted is ended: nobody else may be promoted beside it.
+    // An instance that fails to demote is killed, so that two are never promoted.
     server.start(&role).unwrap();
     server.stop(&promoted(&[("parameters.stuck", "1")])).unwrap();
     assert!(!server.runs(&role) && !server.runs(&instance));
@@ -266,7 +266,8 @@ fn roles() {
     assert_eq!(server.running(), 0);
 }
 
-/// As PAF's: it starts and stops nothing that has crashed, and mends that when it hears of a recovery.
+/// Like PAF's agent: it refuses to start or stop a crashed instance, and repairs it when notified of a
+/// recovery.
 const CRASHES: &str = r#"
 crashed="$OCF_RESKEY_place/crashed" up="$OCF_RESKEY_place/up"
 case $1 in
@@ -311,7 +312,7 @@ fn crashes() {
     told.environment.insert("OCF_RESKEY_CRM_meta_notify_demote_uname".into(), "kiki".into());
     assert!(server.recover(&told) && server.runs(&order));
 
-    // What is not mended is killed, and not started again before that.
+    // An unrepaired instance is killed before it is started again.
     crash();
     server.stop(&order).unwrap();
     assert_eq!(server.running(), 0);
@@ -343,7 +344,7 @@ fn hangs() {
     assert!(printed > 0 && printed <= 1 << 20, "{printed} bytes are kept");
 }
 
-/// Started, found, stopped, each twice; `up` says from outside whether it is there.
+/// Starts, probes and stops a resource, each twice; `up` checks independently whether it runs.
 fn lives(server: &Server, order: &ResourceOrder, up: impl Fn() -> bool) {
     assert!(!server.runs(order) && !up());
     for _ in 0..2 {

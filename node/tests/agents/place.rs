@@ -1,4 +1,4 @@
-//! Where the tests run: a network and mounts of their own, and the folders of a server.
+//! The test environment: private network and mount namespaces, and a server's directories.
 
 use std::{
     collections::BTreeMap,
@@ -24,7 +24,7 @@ use tasuki_system::{confinement::Confinement, layout::Layout};
 /// Where agents are; the tests add a provider to it, for themselves alone.
 const AGENTS: &str = "/usr/lib/ocf/resource.d";
 
-/// Into a network and mounts that only this process has. To be called before there is a second thread.
+/// Enters private network and mount namespaces. Must be called before a second thread exists.
 pub fn leave_the_machine() -> Result<(), String> {
     if !nix::unistd::getuid().is_root() {
         return Err("namespaces and agents need root".to_owned());
@@ -146,7 +146,7 @@ impl Server {
         }
     }
 
-    /// What is said of a configuration before it is taken.
+    /// The validation errors of a configuration.
     pub fn unfit(&self, groups: &BTreeMap<GroupName, GroupConfig>) -> Vec<String> {
         self.runtime.block_on(ResourceCheck::unfit(self.ours(), groups))
     }
@@ -193,7 +193,7 @@ fn bind(from: &Path, to: &Path) {
     mount(Some(from), to, nothing, MsFlags::MS_BIND | MsFlags::MS_REC, nothing).unwrap();
 }
 
-/// An order for a resource of a type that is a table, with these values besides its defaults.
+/// A request for a resource of a table-defined type, with these values over its defaults.
 pub fn order(type_name: &str, given: &[(&str, &str)]) -> ResourceOrder {
     let rows = types::find(type_name).unwrap().attributes.iter();
     let mut values: BTreeMap<String, Value> =

@@ -1,4 +1,4 @@
-//! Action scripts: each word that they are told, and when.
+//! Action scripts: which actions they receive, and when.
 
 use tasuki_actors::ports::{AgentError, ResourceOrder};
 
@@ -13,7 +13,7 @@ pub const TESTS: &[Test] = &[
     ("a_start_whose_program_somebody_else_has_is_refused", elsewhere),
 ];
 
-/// Notes what it is told, and does what files beside it say.
+/// Records its actions, and behaves as the files next to it direct.
 const SCRIPT: &str = r#"
 cd "$(dirname "$0")"
 echo "$1 $_CRS_NAME" >> told

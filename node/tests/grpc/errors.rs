@@ -1,4 +1,4 @@
-//! Which status which error has: asked of the program itself, with one error of each kind.
+//! Derives the mapping from errors to gRPC statuses from the code, using one error of each kind.
 
 use std::{collections::BTreeMap, fmt::Write as _};
 
@@ -9,7 +9,7 @@ use tasuki_core::{
 };
 use tonic::Code;
 
-/// What callers meet, in the order of gRPC's numbers; each with what it means and whether to ask again.
+/// The statuses in numerical order, each with its meaning and whether to retry.
 const MEANINGS: [(Code, &str, &str); 10] = [
     (Code::Unknown, "It may have happened or not: the leader was lost on the way.", "look first"),
     (

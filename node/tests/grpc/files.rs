@@ -16,7 +16,7 @@ pub struct Package {
 /// One file; at most one service is in each.
 pub struct File {
     pub name: String,
-    /// What its head says, without its history.
+    /// Its head comment, without its history.
     pub about: String,
     pub service: Option<String>,
     pub calls: Vec<Call>,

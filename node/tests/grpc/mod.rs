@@ -1,4 +1,4 @@
-//! What gRPC says of itself, for tests of several subjects.
+//! gRPC helpers shared by several tests.
 
 pub mod errors;
 pub mod files;

@@ -1,4 +1,4 @@
-//! A call whose types nobody knows: an empty request, and whatever comes back.
+//! Untyped gRPC calls, with raw bytes as request and response.
 
 use bytes::{Buf, BufMut};
 use tonic::{
@@ -49,7 +49,8 @@ impl Decoder for Raw {
     }
 }
 
-/// Asks with an empty message: why not, or `None` when the node begins to answer. A stream is not read.
+/// Calls with an empty message; returns the error, or `None` once the node starts to answer. Streams are not
+/// read.
 pub async fn ask(channel: Channel, path: &str) -> Option<Status> {
     ask_with(channel, path, Vec::new()).await
 }
@@ -62,7 +63,7 @@ pub async fn ask_with(channel: Channel, path: &str, message: Vec<u8>) -> Option<
     client.server_streaming(Request::new(message), path, Raw).await.err()
 }
 
-/// Asks and never says what: the refusal, if there is one before the request is whole.
+/// Starts a call and never completes the request; returns the early refusal, if any.
 pub async fn ask_without_end(channel: Channel, path: &str) -> Status {
     let mut client = Grpc::new(channel);
     client.ready().await.unwrap();

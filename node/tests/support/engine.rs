@@ -164,7 +164,7 @@ pub fn assign(registry: &mut Registry, unit: &str, server: &str) {
     registry.must(Author::Leader("kiki".into()), Some(Reason::ClusterStarted), assign);
 }
 
-/// Has the owner of an instance say how it is.
+/// Reports an instance's state as its owner.
 pub fn say(registry: &mut Registry, unit: &str, state: GroupState, resource: ResourceState, detail: &str) {
     let ownership = registry.0.groups[&unit.into()].ownership.value.clone();
     let (server, epoch): (ServerName, Epoch) = (ownership.owner.unwrap(), ownership.epoch);
@@ -195,7 +195,7 @@ pub fn fail(registry: &mut Registry, unit: &str) {
     registry.must(Author::Server(server), None, command);
 }
 
-/// Has a server's monitor say what it found.
+/// Reports a monitor's result on a server.
 pub fn found(registry: &mut Registry, monitor: &str, server: &str, state: MonitorState, detail: &str) {
     let report = MonitorReport { state, detail: detail.into() };
     let command = Command::MonitorReport { monitor: monitor.into(), server: server.into(), report };

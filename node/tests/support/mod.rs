@@ -1,4 +1,4 @@
-//! A registry in memory behind the real service layer and the real gRPC face, and golden files.
+//! A fake registry behind the real service layer and gRPC server, and helpers for golden files.
 #![allow(dead_code, clippy::unwrap_used)]
 
 pub mod engine;
@@ -173,7 +173,7 @@ impl Registry {
         registry
     }
 
-    /// Every member reads all words.
+    /// Raises the cluster to the newest feature level.
     pub fn at_newest_level(mut self) -> Self {
         let created = self.0.revision;
         self.0.level = Some(Item { value: level::KNOWN, created, modified: created, at: AT });
@@ -222,7 +222,7 @@ impl Registry {
         self.must(Author::Server(server.into()), None, join);
     }
 
-    /// Gives a group to a server, which says that it runs.
+    /// Assigns a group to a server, which reports it online.
     pub fn own(&mut self, group: &str, server: &str, reason: Reason) {
         let epoch = self.0.groups[&group.into()].ownership.value.epoch.next();
         let assign =
@@ -300,7 +300,7 @@ pub struct FakeNode {
 }
 
 impl FakeNode {
-    /// With a quorum; `obliging` ones let groups follow what operators want at once.
+    /// A node with a quorum. If `obliging`, groups reach their desired state at once.
     pub fn new(registry: Registry, obliging: bool) -> Arc<Self> {
         Self::with(registry, true, obliging)
     }
@@ -337,7 +337,7 @@ impl FakeNode {
         self.events.receiver_count()
     }
 
-    /// What owners and the leader would do.
+    /// Simulates the owners and the leader.
     fn oblige(registry: &mut Registry) {
         if registry.0.servers.values().any(|server| server.standby.is_some()) {
             let fit = Picture::of(registry.0.clone()).fit;
@@ -356,7 +356,7 @@ impl FakeNode {
                 let released = Command::Released { group: name.clone(), epoch, server: owner.clone() };
                 registry.must(Author::Server(owner), None, released);
             }
-            // What the configuration no longer has is gone once it is released.
+            // A group that is no longer configured disappears once it is released.
             let Some((entry, config)) =
                 registry.0.groups.get(&name).and_then(|e| Some((e, e.config.as_ref()?)))
             else {
@@ -440,7 +440,7 @@ impl Node for FakeNode {
     }
 }
 
-/// Other servers that can work with everything, or cannot.
+/// Other servers with a fixed validation result.
 pub struct FakeFleet(pub Result<LocalCheck, String>);
 
 #[async_trait]
@@ -457,7 +457,7 @@ impl Fleet for FakeFleet {
     }
 }
 
-/// For tests that nobody joins in.
+/// For tests without joins.
 pub struct NoAuthority;
 
 impl Authority for NoAuthority {

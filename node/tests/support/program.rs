@@ -1,4 +1,4 @@
-//! The program itself, against the real gRPC face on the socket of a fresh data folder.
+//! Runs the binary against the real gRPC server, on the socket of a fresh data directory.
 #![allow(dead_code, clippy::unwrap_used)]
 
 use std::{
@@ -13,7 +13,7 @@ use tasuki::{
 use tasuki_core::ids::{Lineage, Revision};
 use tokio_util::sync::CancellationToken;
 
-/// What the program did.
+/// The binary's exit code and output.
 #[derive(Debug)]
 pub struct Done {
     pub code: Option<i32>,
@@ -27,7 +27,7 @@ impl Done {
     }
 }
 
-/// Runs it without the environment of whoever runs the tests.
+/// Runs the binary without the test runner's environment.
 pub async fn run(data: &Path, arguments: &[&str]) -> Done {
     let mut command = Command::new(env!("CARGO_BIN_EXE_tasuki"));
     command.args(arguments).arg("--data").arg(data).env_clear().stdin(Stdio::null());
@@ -39,7 +39,7 @@ pub async fn run(data: &Path, arguments: &[&str]) -> Done {
     }
 }
 
-/// Serves the face until the token is cancelled.
+/// Serves gRPC until the token is cancelled.
 pub async fn served(app: App) -> (tempfile::TempDir, CancellationToken) {
     let data = tempfile::tempdir().unwrap();
     let stop = CancellationToken::new();
@@ -49,7 +49,7 @@ pub async fn served(app: App) -> (tempfile::TempDir, CancellationToken) {
     (data, stop)
 }
 
-/// Other servers that can work with everything.
+/// A successful validation by the other servers.
 pub fn willing() -> Result<LocalCheck, String> {
     Ok(LocalCheck { revision: Revision(1_000_000), problems: Vec::new() })
 }

@@ -1,5 +1,5 @@
-//! A cluster of plain values: the real registry and the real placement decision, with owners that
-//! obey at once. What goes wrong is asked for by name.
+//! A pure in-memory cluster: the real registry and placement, with owners that obey at once. Tests inject
+//! faults explicitly.
 
 #![allow(dead_code, clippy::unwrap_used)]
 
@@ -91,7 +91,7 @@ pub fn server_name(n: usize) -> ServerName {
     ServerName::new(format!("s{n}"))
 }
 
-/// A cluster that is played.
+/// A simulated cluster.
 pub struct Plain {
     pub state: State,
     pub fit: BTreeSet<ServerName>,
@@ -157,7 +157,7 @@ impl Plain {
         assert!(matches!(reply, Reply::Applied { .. }), "{said}: {reply:?}");
     }
 
-    /// Every member reads what the newest program does.
+    /// Raises the cluster to the newest feature level.
     pub fn read_all_words(&mut self) {
         let servers: Vec<ServerName> = self.state.servers.keys().cloned().collect();
         for server in servers {
@@ -234,7 +234,7 @@ impl Plain {
         self.must(Command::Report { group: unit.clone(), report });
     }
 
-    /// The owners do what the registry says; whether anything was to be done.
+    /// The owners carry out the registry's assignments. Returns whether anything changed.
     pub fn obey(&mut self) -> bool {
         let units: Vec<GroupName> = self.state.groups.keys().cloned().collect();
         let mut busy = false;
@@ -282,7 +282,7 @@ impl Plain {
         panic!("it never settles: {left:#?}");
     }
 
-    /// Units that are wanted.
+    /// Units whose desired state is online.
     pub fn wanted(&self) -> impl Iterator<Item = (&GroupName, &GroupConfig)> {
         self.state.groups.iter().filter_map(|(name, entry)| {
             let config = &entry.config.as_ref()?.value;

@@ -1,5 +1,5 @@
-//! Placement as readable scenarios, `tests/placement/*.txt`: one sentence of the reference each, the
-//! cluster, then what happens (`> …`) and under each line what follows.
+//! Placement as readable scenarios, `tests/placement/*.txt`. Each has one documented rule, the cluster, then
+//! events (`> …`) with their consequences.
 //!
 //! ```text
 //! # One sentence.
@@ -13,11 +13,10 @@
 //!   = lala R2; nowhere R1
 //! ```
 //!
-//! The real [`decide`] and [`apply`] play; owners are simple: a start succeeds at once unless the
-//! scenario says otherwise, and a release is obeyed as soon as nothing else has to stop first. After
-//! each line the leader decides until it has nothing more to say: the same picture gives the same
-//! decisions, and after the last there are none. `UPDATE=1` rewrites what follows; compare it with
-//! the sentence before keeping it.
+//! The real [`decide`] and [`apply`] run. Owners are simple: a start succeeds at once unless the scenario
+//! says otherwise, and a release completes as soon as nothing else has to stop first. After each line the
+//! leader decides until it reaches a fixed point; the same snapshot must give the same decisions. `UPDATE=1`
+//! rewrites the consequences; check them against the rule before committing.
 //!
 //! [`decide`]: tasuki_core::placement::plan::decide
 //! [`apply`]: tasuki_core::registry::apply
@@ -29,7 +28,7 @@ mod world;
 
 use std::{fs, path::Path};
 
-/// What a scenario should look like: the same text with what really follows.
+/// The scenario's text with its actual consequences.
 fn played(text: &str) -> String {
     let (head, script) = text.split_at(text.find("\n>").expect("a script") + 1);
     let mut world = world::World::new(&scenario::read(head));

@@ -14,7 +14,7 @@
 //! `vip=kiki:net` is the address of kiki on the network resource `net`; a group with `scan=net` has one of the
 //! cluster as a whole there.
 //! For both: `off`, `balanced`, `load=`, `startup=always|restore|never`, `failover=manual`,
-//! `failback=auto`, `pools=`, dependencies in the reference's own words.
+//! `failback=auto`, `pools=`, dependencies in Oracle Clusterware's syntax.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -268,7 +268,7 @@ fn address(home: Option<&str>, network: &str) -> ResourceConfig {
     ResourceConfig { type_name, ..ResourceConfig::of(ResourceKind::FloatingIp(kind)) }
 }
 
-/// Adds what resources ask of others without being told to.
+/// Adds the resources' implicit dependencies.
 fn bring(
     start: &mut Vec<StartDependency>,
     stop: &mut Vec<StopDependency>,

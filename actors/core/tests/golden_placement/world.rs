@@ -75,7 +75,7 @@ impl World {
         world
     }
 
-    /// Plays the events of one line, then lets everybody come to rest; what was said meanwhile.
+    /// Runs the events of one line until the cluster settles; returns the output.
     pub fn play(&mut self, events: &str) -> Vec<String> {
         for event in events.split(", ") {
             let words: Vec<&str> = event.split_whitespace().collect();
@@ -189,7 +189,7 @@ impl World {
         }
     }
 
-    /// What the owner of a volume says, decided on what is known now.
+    /// Submits a volume command from its owner, based on the current state.
     fn volume(&mut self, name: &str, command: VolumeCommand) {
         let key = Key::Volume(name.into());
         let read = vec![(key.clone(), self.state.revision_of(&key))];
@@ -203,7 +203,7 @@ impl World {
         (facts.owner.clone().unwrap(), facts.epoch)
     }
 
-    /// What operators are told of a group's place.
+    /// Prints the explanation of a group's placement.
     fn explain(&mut self, unit: &GroupName) {
         let up = |name: &&ServerName| self.state.presence(name).is_some_and(|presence| presence.up);
         let fit: BTreeSet<ServerName> = self.state.servers.keys().filter(up).cloned().collect();
@@ -213,7 +213,7 @@ impl World {
         self.log.extend(said.servers.iter().map(|(server, how)| format!("explain {server}: {how}")));
     }
 
-    /// Every member reads all words.
+    /// Raises the cluster to the newest feature level.
     fn raise_level(&mut self) {
         if self.state.level() == level::KNOWN {
             return;
@@ -247,7 +247,7 @@ impl World {
         self.must(Command::SetConfig { config });
     }
 
-    // --- everybody comes to rest --------------------------------------------------------------
+    // --- settling ---
 
     fn settle(&mut self) {
         for _ in 0..200 {

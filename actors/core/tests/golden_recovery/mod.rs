@@ -17,7 +17,7 @@ mod world;
 
 use std::{fs, path::Path};
 
-/// What a scenario should look like: the same text with what really follows.
+/// The scenario's text with its actual consequences.
 fn played(text: &str) -> String {
     let (head, script) = text.split_at(text.find("\n>").expect("a script") + 1);
     let mut world = world::World::new(&scenario::read(head));

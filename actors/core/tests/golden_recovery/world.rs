@@ -1,4 +1,4 @@
-//! The servers of a scenario: the registry, a life for each ownership, and what runs where.
+//! The servers of a scenario: the registry, a lifecycle for each ownership, and the running resources.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -49,7 +49,7 @@ pub struct World {
     once: BTreeSet<Spot>,
     /// What starts nowhere as it is configured.
     misconfigured: BTreeSet<ResourceName>,
-    /// Whose cable is cut.
+    /// Resources whose link is down.
     dark: BTreeSet<Spot>,
     log: Vec<String>,
 }
@@ -199,7 +199,7 @@ impl World {
         self.everywhere(spot.0.as_str(), || Event::Missing(spot.1.clone(), Some("no cable".into())));
     }
 
-    /// What waited for it goes on.
+    /// Restores a link; resources that waited for it continue.
     fn plug(&mut self, spot: &Spot) {
         self.dark.remove(spot);
         self.look_again(spot);
@@ -214,7 +214,7 @@ impl World {
         }
     }
 
-    /// A server that has been asked goes on looking.
+    /// A server that was asked keeps probing.
     fn look_again(&mut self, (server, resource): &Spot) {
         let what = self.dark.contains(&(server.clone(), resource.clone())).then(|| "no cable".to_owned());
         let asked = self.state.lacking.iter().filter(|(group, lack)| {
@@ -229,7 +229,7 @@ impl World {
         }
     }
 
-    /// The other servers say whether they would lack the same.
+    /// The other servers report whether they lack the same prerequisite.
     fn look(&mut self) -> bool {
         let current = self
             .state
@@ -257,7 +257,7 @@ impl World {
         true
     }
 
-    /// What waits for its next try has it.
+    /// Runs pending retries.
     fn wait(&mut self) -> bool {
         let Some(due) = self.lives.values().filter_map(|life| life.life.due()).min() else { return false };
         self.now = self.now.max(due);
@@ -355,7 +355,7 @@ impl World {
         self.say(format!("{text}, because {reason}"));
     }
 
-    /// The owners see the registry: a life for each ownership, told of its release.
+    /// The owners apply the registry: each ownership has a lifecycle, which is notified of its release.
     fn obey(&mut self) -> bool {
         let owned: BTreeMap<(ServerName, GroupName), Epoch> = self
             .state

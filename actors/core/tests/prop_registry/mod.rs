@@ -1,4 +1,4 @@
-//! What must hold for any sequence of commands, sensible or not.
+//! Registry invariants for any sequence of commands, valid or not.
 
 mod script;
 mod wishes;
@@ -135,7 +135,7 @@ proptest! {
         });
     }
 
-    /// R35: a configuration changes wishes; of the facts it may only ask for a release.
+    /// R35: a configuration changes desired state; in runtime state it may only request a release.
     #[test]
     fn a_configuration_changes_no_fact(steps in steps()) {
         play(&steps, |before, proposal, _, after| {
@@ -176,7 +176,7 @@ proptest! {
         });
     }
 
-    /// What is remembered of a resource says whether it is up, as its owner said it last.
+    /// A resource's recorded state matches its owner's last report.
     #[test]
     fn facts_say_what_the_owner_said_last(steps in steps()) {
         play(&steps, |before, proposal, _, after| {
@@ -272,7 +272,7 @@ proptest! {
         });
     }
 
-    /// Nobody finds anything on a server that is down, and no history grows without end.
+    /// Only servers that are up have monitor results, and histories are bounded.
     #[test]
     fn findings_are_of_servers_that_are_up_and_histories_end(steps in steps()) {
         play(&steps, |_, proposal, _, after| {

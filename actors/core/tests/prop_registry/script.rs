@@ -1,4 +1,4 @@
-//! Sequences of commands, sensible or not, and how they are played.
+//! Generates and applies sequences of commands, valid or not.
 
 use std::collections::BTreeMap;
 
@@ -26,9 +26,8 @@ pub const GROUPS: [&str; 6] = ["web", "mail", "db#1", "db#2", "disk#2", "none"];
 pub const RESOURCES: [&str; 3] = ["db", "disk", "other"];
 pub const POOLS: [&str; 4] = ["front", "back", "Generic", "Free"];
 
-/// What the registry holds is known to the generator only as small numbers; they are made into
-/// names, near-right epochs, incarnations and revisions at the time of use, so that many commands
-/// are accepted and many are just off.
+/// The generator produces small numbers, which become names and nearly correct epochs, incarnations and
+/// revisions when used. Many commands are thus accepted, and many narrowly refused.
 #[derive(Clone, Debug)]
 pub struct Step {
     what: u8,
@@ -207,7 +206,7 @@ pub fn subject(state: &State, step: &Step) -> (GroupName, ServerName) {
     }
 }
 
-/// What an owner says of some resources.
+/// An owner's report on some resources.
 pub fn seen(step: &Step, now: u64) -> BTreeMap<ResourceName, ResourceReport> {
     const STATES: [ResourceState; 8] = [
         ResourceState::Online,
