@@ -230,7 +230,7 @@ async fn a_server_calls_with_its_own_key_until_it_is_taken_out() {
     kiki.joins("lala", &key).await;
     status(&channel).await.unwrap();
 
-    // Whoever has the authority's key can sign, but has not lala's own key.
+    // The authority's key can sign a certificate, but the forger lacks lala's registered key.
     let (forged, _) = kiki.certify(folders[1].path(), "lala");
     refused(status(&calls(&forged).await).await, "TSK-1127");
 
