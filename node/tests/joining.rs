@@ -141,7 +141,7 @@ impl Cluster {
         Ok(Token::parse(&issued.text).unwrap())
     }
 
-    /// As `tasuki cluster join` with a data folder of this name.
+    /// Like `tasuki cluster join` with a data directory of this name.
     async fn join(
         &self,
         folder: &str,

@@ -47,7 +47,6 @@ fn cluster() -> App {
     app(FakeNode::new(registry, true), Err("nobody".into())).with_machine(Arc::new(Logs))
 }
 
-/// All files of a folder that `tar` has opened.
 fn read(archive: &Path, file: &str) -> String {
     let done = Command::new("tar").arg("-xzOf").arg(archive).arg(file).output().unwrap();
     assert!(done.status.success(), "{file}: {done:?}");
@@ -74,7 +73,7 @@ async fn one_archive_has_all_servers_and_no_passwords() {
     let list = Command::new("tar").arg("-xzOf").arg(&archive).output().unwrap();
     assert!(!String::from_utf8_lossy(&list.stdout).contains("hunter2"));
 
-    // Into a folder, of one server, for a program.
+    // One server's logs, into a directory, with machine-readable output.
     let folder = data.path().display().to_string();
     let words = ["log", "collect", "--json", "--server", "kiki", "--output", &folder];
     let json = run(data.path(), &words).await.json();

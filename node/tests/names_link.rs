@@ -65,7 +65,7 @@ fn is_there(program: &str) -> bool {
 struct Neighbour(Vec<Child>);
 
 impl Neighbour {
-    /// At the other end of the cable.
+    /// Starts it at the other end of the link.
     fn begin() -> Self {
         let script = "mount -t tmpfs run /run && ip link set lo up && exec sleep infinity";
         let mut machine = Command::new("setpriv");

@@ -56,7 +56,7 @@ impl Pair {
         Self { config, kiki, lala, witness, _data: data }
     }
 
-    /// Makes the witness's folder for this cluster, as its joining does.
+    /// Creates the witness's data directory for this cluster, as a join does.
     fn admit(&self, witness: &Path) -> PathBuf {
         let folder = witness.join(self.kiki.cluster());
         fs::create_dir_all(&folder).unwrap();

@@ -26,7 +26,7 @@ static PAGE: LazyLock<String> = LazyLock::new(|| {
 /// The packages that the page installs. They are preinstalled because there is no network.
 const PACKAGES: [&str; 3] = ["postgresql", "e2fsprogs", "ca-certificates"];
 
-/// The page's machines: the last number of their addresses on the public network and on the cable.
+/// The page's machines, with the last octet of their public and interconnect addresses.
 const MACHINES: [(&str, u8, Option<u8>); 3] =
     [("kiki", 85, Some(1)), ("lala", 86, Some(2)), ("ruru", 10, None)];
 

@@ -149,7 +149,7 @@ fn by_other_names(stage: &Mirrored, active: usize) {
     assert!(whole(&typed(&format!("clpmdstat -m {DISK}")).1));
 }
 
-/// A folder with a certificate as gnutls wants it.
+/// A certificate directory in the layout that GnuTLS expects.
 fn certificate(stage: &Mirrored, active: usize, role: &str) -> PathBuf {
     let folder = stage.areas.path().join(role);
     let out = folder.display().to_string();

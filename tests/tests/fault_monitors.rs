@@ -90,7 +90,7 @@ fn a_lost_carrier_is_acted_on_when_the_kernel_tells_of_it() {
         return println!("skipped, because {why}");
     }
     let cluster = Cluster::prepare(Make::with_detect(Duration::from_secs(3)).unwrap()).unwrap();
-    // A cable that carries nothing else.
+    // A link that carries nothing else.
     let cable = |line: &str| cluster.lab().with_machine(0, |machine| machine.ip(line)).unwrap().unwrap();
     cable("link add cable type veth peer name socket\nlink set cable up\nlink set socket up\n");
     let folder = cluster.lab().folder().to_owned();

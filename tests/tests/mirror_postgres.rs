@@ -34,7 +34,7 @@ const LIMIT: Duration = Duration::from_secs(180);
 /// The maximum delay from in-sync replicas to the power loss, in milliseconds.
 const WITHIN: u64 = 3000;
 
-/// The folder of the server's programs.
+/// The directory of PostgreSQL's server binaries.
 fn programs() -> Option<PathBuf> {
     let versions = fs::read_dir("/usr/lib/postgresql").ok()?.flatten().map(|entry| entry.path().join("bin"));
     versions.filter(|bin| bin.join("initdb").is_file()).max()

@@ -22,7 +22,7 @@ use tasuki_tests::{
 const SERVICE: &str = "TASUKI_TEST_SERVICE";
 const SOON: Duration = Duration::from_secs(10);
 
-/// A laboratory, or `None` with the reason printed.
+/// A lab, or `None` after reporting a skip.
 fn lab(names: &[&str]) -> Option<Arc<Lab>> {
     if let Some(why) = Lab::impossible() {
         println!("skipped, because {why}");

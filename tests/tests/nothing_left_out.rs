@@ -8,7 +8,7 @@ use std::{
 
 use crate::workspace::packages;
 
-/// The sources in a folder and below it.
+/// The source files under a directory.
 fn sources(folder: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(folder).into_iter().flatten().map(|entry| entry.unwrap().path());
     let found = entries.flat_map(|path| if path.is_dir() { sources(&path) } else { vec![path] });

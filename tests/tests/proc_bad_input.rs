@@ -70,7 +70,7 @@ fn a_folder_of_another_server_is_left_as_it_is() {
     }
     assert!(content(&identity).unwrap() == before, "nothing has changed");
 
-    // A second guard on the folder of a running one.
+    // A second guard on the data directory of a running one.
     let said = refused(&trio.servers[0].tasuki(&["guard", "--no-power"]).unwrap());
     let pid = trio.servers[0].guard().unwrap().to_string();
     says(&said, &["TSK-1501", &pid, &trio.servers[0].data().display().to_string()]);

@@ -24,7 +24,7 @@ fn root() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
-/// A caller outside: a folder with what `tasuki cluster certificate` made.
+/// An external caller, with the directory that `tasuki cluster certificate` created.
 struct Outside<'a> {
     trio: &'a Trio,
     name: &'static str,

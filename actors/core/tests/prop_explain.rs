@@ -133,7 +133,7 @@ enum Step {
     Start(usize),
     Move(usize, usize),
     Fail(usize),
-    /// The leader decides once, and nobody obeys yet.
+    /// The leader decides once, and no owner obeys yet.
     Decide,
     Obey,
     Settle,

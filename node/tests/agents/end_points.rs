@@ -34,7 +34,7 @@ fn door(server: &Server, addresses: &str) -> ResourceOrder {
         ("_CRS_NAME", "door".to_owned()),
         ("_CRS_PORT", "1521".to_owned()),
         ("_CRS_END_POINTS_TEMPLATE", path("door.conf.in")),
-        // In a folder that a boot has emptied.
+        // In a directory that a boot has emptied.
         ("_CRS_END_POINTS_FILE", path("run/made/door.conf")),
         ("_CRS_END_POINTS_RELOAD", format!("kill -HUP $(cat {})", path("pid"))),
         ("TASUKI_ADDRESSES", addresses.to_owned()),

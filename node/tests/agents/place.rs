@@ -59,7 +59,7 @@ pub fn run(program: &str, arguments: &str) -> String {
     String::from_utf8(ended.stdout).unwrap()
 }
 
-/// A server: its folders, and who starts and stops its resources.
+/// A server: its directories, and the code that starts and stops its resources.
 pub struct Server {
     folder: tempfile::TempDir,
     runtime: tokio::runtime::Runtime,

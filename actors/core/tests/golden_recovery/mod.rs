@@ -9,7 +9,7 @@
 //! [`decide`]: tasuki_core::placement::plan::decide
 //! [`apply`]: tasuki_core::registry::apply
 
-// A test reads its scenarios from files, and writes them anew when asked to.
+// The test reads its scenarios from files, and rewrites them on request.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::disallowed_methods)]
 
 mod scenario;

@@ -288,7 +288,7 @@ proptest! {
         });
     }
 
-    /// Once every server has either stopped or started anew, a shut-down cluster runs again.
+    /// Once every server has either stopped or restarted, a shut-down cluster runs again.
     #[test]
     fn a_shutdown_ends_when_nobody_of_before_is_left(steps in steps()) {
         play(&steps, |_, proposal, _, after| {
