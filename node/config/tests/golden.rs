@@ -1,23 +1,61 @@
-//! Every mistake that the reader knows, with the exact text that its author gets to read.
+//! Every diagnostic, with its exact text.
 //!
-//! `tests/bad/NAME.toml` has one mistake (or, where the name says so, several); `NAME.txt` is what
-//! is shown. `UPDATE=1 cargo test -p tasuki-config --test files golden` writes the texts anew.
+//! A case in `tests/bad` (errors) or `tests/warn` (warnings) is `NAME.diff`, its difference from the valid
+//! `tests/base.toml`, or a whole `NAME.toml` if it has little in common with that. `NAME.txt` is the expected
+//! output; `UPDATE=1 cargo test -p tasuki-config --test files golden` regenerates it.
+//!
+//! A `.diff` is a unified diff without headers or line numbers. `@@` separates hunks, in the order of the base.
+//! The context and `-` lines of a hunk must match the base exactly once; a hunk of `+` lines only is appended.
+//!
+//! ```diff
+//!  detect = "1s"
+//! +on_hang = "restart"
+//! @@
+//! -stop = "scripts/web/stop.sh"
+//! +stop = ""
+//! ```
 
 use std::{collections::BTreeSet, env, fs, path::Path};
 
 use tasuki_config::{Code, parse};
 
+/// Applies a case's difference to `base.toml`.
+pub(crate) fn patched(diff: &str) -> String {
+    let base: Vec<&str> = include_str!("base.toml").lines().collect();
+    let diff: Vec<&str> = diff.lines().collect();
+    let (mut lines, mut done) = (Vec::<&str>::new(), 0);
+    for hunk in diff.split(|line| *line == "@@") {
+        let marked = |line: &&str| line.is_empty() || line.starts_with([' ', '-', '+']);
+        assert!(hunk.iter().all(marked), "each line must start with ` `, `-` or `+`: {hunk:#?}");
+        let without = |mark: char| -> Vec<&str> {
+            let kept = hunk.iter().filter(|line| !line.starts_with(mark));
+            kept.map(|line| line.get(1..).unwrap_or_default()).collect()
+        };
+        let old = without('+');
+        let first = if old.is_empty() { base.len() } else { 0 };
+        let found: Vec<usize> = (first..=base.len()).filter(|at| base[*at..].starts_with(&old)).collect();
+        assert!(found.len() == 1 && found[0] >= done, "must match base.toml once, in order: {hunk:#?}");
+        lines.extend(&base[done..found[0]]);
+        lines.extend(without('-'));
+        done = found[0] + old.len();
+    }
+    lines.extend(&base[done..]);
+    lines.join("\n") + "\n"
+}
+
 fn compare(folder: &str, render: impl Fn(&str, &str) -> String) -> Vec<String> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests").join(folder);
     let mut wrong = Vec::new();
     let mut files: Vec<_> = fs::read_dir(&folder).unwrap().map(|entry| entry.unwrap().path()).collect();
-    files.retain(|path| path.extension().is_some_and(|extension| extension == "toml"));
+    files.retain(|path| path.extension().is_some_and(|extension| extension == "diff" || extension == "toml"));
     files.sort();
     assert!(!files.is_empty(), "no files in {}", folder.display());
     let mut shown_all = Vec::new();
     for path in files {
-        let name = path.file_name().unwrap().to_str().unwrap().to_owned();
-        let shown = render(&fs::read_to_string(&path).unwrap(), &name) + "\n";
+        let name = format!("{}.toml", path.file_stem().unwrap().to_str().unwrap());
+        let text = fs::read_to_string(&path).unwrap();
+        let text = if path.ends_with(&name) { text } else { patched(&text) };
+        let shown = render(&text, &name) + "\n";
         let expected = path.with_extension("txt");
         if env::var_os("UPDATE").is_some() {
             fs::write(&expected, &shown).unwrap();
