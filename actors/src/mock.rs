@@ -22,7 +22,6 @@ use tasuki_core::{
     monitor::{LookAnswer, LookError, LookOrder},
     registry::{Author, Command, level::Spoken, state::AfterStop},
     time::{Timestamp, WallTime},
-    timing::Timing,
 };
 use tasuki_storage::MemoryDisk;
 use tokio::{
@@ -53,19 +52,12 @@ pub fn config(networks: &[(&str, u8, NetworkUse)]) -> ClusterConfig {
     let path = |name: &str| HeartbeatPath::Lan { network: name.into() };
     ClusterConfig {
         settings: ClusterSettings {
-            name: "mock".into(),
-            comment: String::new(),
-            timing: Timing::from_detect(Duration::from_secs(1)),
-            least_detect: None,
             startup_wait: Duration::ZERO,
             networks: networks.iter().map(|(name, n, u)| ((*name).into(), network(*n, *u))).collect(),
             heartbeats: networks.iter().map(|(name, ..)| path(name)).collect(),
             port: 1,
             heartbeat_port: 2,
-            votes: Default::default(),
-            fences: BTreeMap::new(),
-            on_hang: Default::default(),
-            notify: Default::default(),
+            ..ClusterSettings::new("mock")
         },
         servers: BTreeMap::from([("kiki".into(), server(1)), ("lala".into(), server(2))]),
         groups: BTreeMap::new(),

@@ -23,7 +23,6 @@ use tasuki_core::{
         state::{GroupReport, GroupState, Target},
     },
     time::{Timestamp, WallTime},
-    timing::Timing,
 };
 
 const SERVERS: [&str; 3] = ["kiki", "lala", "mimi"];
@@ -122,21 +121,7 @@ fn config() -> ClusterConfig {
         addresses: BTreeMap::new(),
     };
     ClusterConfig {
-        settings: ClusterSettings {
-            votes: Default::default(),
-            fences: BTreeMap::new(),
-            on_hang: Default::default(),
-            notify: Default::default(),
-            name: "prop".into(),
-            comment: String::new(),
-            timing: Timing::from_detect(Duration::from_secs(1)),
-            least_detect: None,
-            startup_wait: Duration::ZERO,
-            networks: BTreeMap::new(),
-            heartbeats: Vec::new(),
-            port: 1,
-            heartbeat_port: 2,
-        },
+        settings: ClusterSettings { startup_wait: Duration::ZERO, ..ClusterSettings::new("prop") },
         servers: BTreeMap::from([
             ("kiki".into(), server(1)),
             ("lala".into(), server(2)),

@@ -187,14 +187,8 @@ fn build(
     let numbered = || (1u8..).zip(networks.iter().copied());
     let network = |number: u8| format!("net-{number}");
     let settings = ClusterSettings {
-        votes: Default::default(),
-        fences: BTreeMap::new(),
-        on_hang: Default::default(),
-        notify: Default::default(),
-        name,
         comment: about,
         timing,
-        least_detect: None,
         startup_wait,
         networks: numbered()
             .map(|(number, (v6, mirror))| {
@@ -210,6 +204,7 @@ fn build(
             .collect(),
         port,
         heartbeat_port,
+        ..ClusterSettings::new(&name)
     };
     let server = |number: u16| format!("s{}", servers + 1 - number);
     let servers_map = (1..=servers)

@@ -40,7 +40,6 @@ use tasuki_core::{
         state::{GroupReport, GroupState, ResourceReport, ResourceState, StartEvent},
     },
     time::{Timestamp, WallTime},
-    timing::Timing,
 };
 use tokio::sync::{broadcast, watch};
 
@@ -100,14 +99,6 @@ pub fn config() -> ClusterConfig {
     };
     ClusterConfig {
         settings: ClusterSettings {
-            votes: Default::default(),
-            fences: BTreeMap::new(),
-            on_hang: Default::default(),
-            notify: Default::default(),
-            name: "demo".into(),
-            comment: String::new(),
-            timing: Timing::from_detect(Duration::from_secs(1)),
-            least_detect: None,
             startup_wait: Duration::from_secs(10),
             networks: networks
                 .into_iter()
@@ -121,6 +112,7 @@ pub fn config() -> ClusterConfig {
             heartbeats: networks.map(|name| HeartbeatPath::Lan { network: name.into() }).to_vec(),
             port: 29001,
             heartbeat_port: 29002,
+            ..ClusterSettings::new("demo")
         },
         servers: BTreeMap::from([
             ("kiki".into(), server(1)),

@@ -123,6 +123,26 @@ pub enum OnHang {
 }
 
 impl ClusterSettings {
+    /// The defaults of the configuration file, with no networks and `detect` fixed at one second.
+    #[must_use]
+    pub fn new(name: &str) -> Self {
+        Self {
+            name: name.to_owned(),
+            comment: String::new(),
+            timing: Timing::from_detect(Duration::from_secs(1)),
+            least_detect: None,
+            startup_wait: Duration::from_secs(30),
+            networks: BTreeMap::new(),
+            heartbeats: Vec::new(),
+            port: 29001,
+            heartbeat_port: 29002,
+            votes: Votes::default(),
+            fences: BTreeMap::new(),
+            on_hang: OnHang::default(),
+            notify: Box::default(),
+        }
+    }
+
     /// The names that the reference system has for three of the times.
     #[must_use]
     pub fn named_times(&self) -> [(&'static str, Duration); 3] {

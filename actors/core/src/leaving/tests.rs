@@ -13,7 +13,6 @@ use crate::{
         state::{ClusterMode, FailedResource, GroupReport, GroupState, StartEvent},
     },
     time::WallTime,
-    timing::Timing,
 };
 
 /// kiki runs `web`, lala `mail`, momo nothing.
@@ -31,21 +30,7 @@ pub(crate) fn config() -> ClusterConfig {
     let group =
         || GroupConfig { servers: ["kiki", "lala", "momo"].map(Into::into).into(), ..GroupConfig::default() };
     ClusterConfig {
-        settings: ClusterSettings {
-            votes: Default::default(),
-            fences: BTreeMap::new(),
-            on_hang: Default::default(),
-            notify: Default::default(),
-            name: "test".into(),
-            comment: String::new(),
-            timing: Timing::from_detect(Duration::from_secs(1)),
-            least_detect: None,
-            startup_wait: Duration::from_secs(5),
-            networks: BTreeMap::new(),
-            heartbeats: Vec::new(),
-            port: 1,
-            heartbeat_port: 2,
-        },
+        settings: ClusterSettings { startup_wait: Duration::from_secs(5), ..ClusterSettings::new("test") },
         servers: (1..).zip(["kiki", "lala", "momo"]).map(|(n, name)| (name.into(), server(n))).collect(),
         groups: BTreeMap::from([("web".into(), group()), ("mail".into(), group())]),
         types: BTreeMap::new(),

@@ -16,7 +16,6 @@ use crate::{
         state::{AfterStop, ClusterMode, FailedResource, FailureKind, GroupReport, GroupState},
     },
     time::WallTime,
-    timing::Timing,
 };
 
 /// A cluster of kiki, lala and mimi with one group `web`, played by hand.
@@ -71,21 +70,7 @@ fn config(change: impl FnOnce(&mut GroupConfig)) -> ClusterConfig {
         addresses: BTreeMap::new(),
     };
     ClusterConfig {
-        settings: ClusterSettings {
-            votes: Default::default(),
-            fences: BTreeMap::new(),
-            on_hang: Default::default(),
-            notify: Default::default(),
-            name: "test".into(),
-            comment: String::new(),
-            timing: Timing::from_detect(Duration::from_secs(1)),
-            least_detect: None,
-            startup_wait: Duration::from_secs(5),
-            networks: BTreeMap::new(),
-            heartbeats: Vec::new(),
-            port: 1,
-            heartbeat_port: 2,
-        },
+        settings: ClusterSettings { startup_wait: Duration::from_secs(5), ..ClusterSettings::new("test") },
         servers: BTreeMap::from([
             ("kiki".into(), server(1)),
             ("lala".into(), server(2)),

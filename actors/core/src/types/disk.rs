@@ -164,12 +164,9 @@ mod tests {
     use std::{collections::BTreeMap, time::Duration};
 
     use super::*;
-    use crate::{
-        config::{
-            ClusterConfig, ClusterSettings, FenceConfig, GroupConfig, ResourceConfig, ResourceKind,
-            ServerConfig, TypedConfig, Value,
-        },
-        timing::Timing,
+    use crate::config::{
+        ClusterConfig, ClusterSettings, FenceConfig, GroupConfig, ResourceConfig, ResourceKind, ServerConfig,
+        TypedConfig, Value,
     };
 
     fn disk(device: &str, mount: &str) -> ResourceConfig {
@@ -209,22 +206,12 @@ mod tests {
         let servers = vec!["kiki".into(), "lala".into()];
         ClusterConfig {
             settings: ClusterSettings {
-                votes: Default::default(),
                 fences: BTreeMap::from([
                     ("off".into(), fence(FenceKind::Watchdog)),
                     ("pr".into(), fence(reservation)),
                 ]),
-                on_hang: Default::default(),
-                notify: Default::default(),
-                name: "test".into(),
-                comment: String::new(),
-                timing: Timing::from_detect(Duration::from_secs(1)),
-                least_detect: None,
                 startup_wait: Duration::ZERO,
-                networks: BTreeMap::new(),
-                heartbeats: Vec::new(),
-                port: 1,
-                heartbeat_port: 2,
+                ..ClusterSettings::new("test")
             },
             servers: BTreeMap::from([("kiki".into(), server(1)), ("lala".into(), server(2))]),
             groups: BTreeMap::from([(

@@ -135,10 +135,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
-    use crate::{
-        config::{ClusterConfig, ClusterSettings, GroupConfig, ResourceConfig, TypedConfig, Value},
-        timing::Timing,
-    };
+    use crate::config::{ClusterConfig, ClusterSettings, GroupConfig, ResourceConfig, TypedConfig, Value};
 
     fn service(unit: &str) -> ResourceConfig {
         let values = BTreeMap::from([("unit".to_owned(), Value::String(unit.to_owned()))]);
@@ -158,19 +155,8 @@ mod tests {
         });
         ClusterConfig {
             settings: ClusterSettings {
-                votes: Default::default(),
-                fences: BTreeMap::new(),
-                on_hang: Default::default(),
-                notify: Default::default(),
-                name: "test".into(),
-                comment: String::new(),
-                timing: Timing::from_detect(std::time::Duration::from_secs(1)),
-                least_detect: None,
                 startup_wait: std::time::Duration::ZERO,
-                networks: BTreeMap::new(),
-                heartbeats: Vec::new(),
-                port: 1,
-                heartbeat_port: 2,
+                ..ClusterSettings::new("test")
             },
             servers: BTreeMap::new(),
             groups: groups.collect(),

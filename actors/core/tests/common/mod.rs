@@ -23,7 +23,6 @@ use tasuki_core::{
         },
     },
     time::WallTime,
-    timing::Timing,
 };
 
 /// A resource that needs nothing but a program.
@@ -62,21 +61,7 @@ pub fn cluster(servers: usize) -> ClusterConfig {
         addresses: BTreeMap::new(),
     };
     ClusterConfig {
-        settings: ClusterSettings {
-            votes: Default::default(),
-            fences: BTreeMap::new(),
-            on_hang: Default::default(),
-            notify: Default::default(),
-            name: "plain".into(),
-            comment: String::new(),
-            timing: Timing::from_detect(Duration::from_secs(1)),
-            least_detect: None,
-            startup_wait: Duration::ZERO,
-            networks: BTreeMap::new(),
-            heartbeats: Vec::new(),
-            port: 1,
-            heartbeat_port: 2,
-        },
+        settings: ClusterSettings { startup_wait: Duration::ZERO, ..ClusterSettings::new("plain") },
         servers: (1..=servers).map(|n| (server_name(n), server(n))).collect(),
         groups: BTreeMap::new(),
         types: BTreeMap::new(),

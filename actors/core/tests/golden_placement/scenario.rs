@@ -24,28 +24,13 @@ use tasuki_core::{
         graph, *,
     },
     ids::*,
-    timing::Timing,
     types::{self, ResourceType, SCAN_VIP, VIP, find},
 };
 
 /// Reads the head.
 pub fn read(head: &str) -> ClusterConfig {
     let mut config = ClusterConfig {
-        settings: ClusterSettings {
-            votes: Default::default(),
-            fences: BTreeMap::new(),
-            on_hang: Default::default(),
-            notify: Default::default(),
-            name: "golden".into(),
-            comment: String::new(),
-            timing: Timing::from_detect(Duration::from_secs(1)),
-            least_detect: None,
-            startup_wait: Duration::ZERO,
-            networks: BTreeMap::new(),
-            heartbeats: Vec::new(),
-            port: 1,
-            heartbeat_port: 2,
-        },
+        settings: ClusterSettings { startup_wait: Duration::ZERO, ..ClusterSettings::new("golden") },
         servers: BTreeMap::new(),
         groups: BTreeMap::new(),
         types: BTreeMap::new(),

@@ -10,7 +10,6 @@ use tasuki_core::{
         Startup, StopDependency, TypeConfig,
     },
     ids::ServerName,
-    timing::Timing,
 };
 
 use super::script::{POOLS, SERVERS};
@@ -137,19 +136,8 @@ pub fn config(choice: u8, more: u8) -> ClusterConfig {
     }
     let mut config = ClusterConfig {
         settings: ClusterSettings {
-            votes: Default::default(),
-            fences: BTreeMap::new(),
-            on_hang: Default::default(),
-            notify: Default::default(),
-            name: if bit(6) { "one" } else { "two" }.into(),
-            comment: String::new(),
-            timing: Timing::from_detect(Duration::from_secs(1)),
-            least_detect: None,
             startup_wait: Duration::from_secs(5),
-            networks: BTreeMap::new(),
-            heartbeats: Vec::new(),
-            port: 1,
-            heartbeat_port: 2,
+            ..ClusterSettings::new(if bit(6) { "one" } else { "two" })
         },
         servers,
         groups,

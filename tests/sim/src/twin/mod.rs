@@ -100,14 +100,7 @@ pub fn config(servers: usize, detect: Duration) -> ClusterConfig {
     let network = |n: u8, uses| Network { subnet: std::net::IpAddr::from([127, 9, n, 0]), prefix: 24, uses };
     ClusterConfig {
         settings: ClusterSettings {
-            votes: Default::default(),
-            fences: BTreeMap::new(),
-            on_hang: Default::default(),
-            notify: Default::default(),
-            name: "twin".into(),
-            comment: String::new(),
             timing: Timing::from_detect(detect),
-            least_detect: None,
             startup_wait: Duration::from_secs(2),
             networks: BTreeMap::from([
                 ("inter".into(), network(1, vec![NetworkUse::Interconnect])),
@@ -119,6 +112,7 @@ pub fn config(servers: usize, detect: Duration) -> ClusterConfig {
             ],
             port: 1,
             heartbeat_port: 2,
+            ..ClusterSettings::new("twin")
         },
         servers: names.iter().enumerate().map(|(n, name)| (name.clone(), server(n))).collect(),
         groups: BTreeMap::from([("web".into(), group)]),

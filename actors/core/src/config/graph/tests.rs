@@ -13,7 +13,6 @@ use crate::{
         dependency_syntax::{parse_start, parse_stop},
     },
     ids::MonitorName,
-    timing::Timing,
 };
 
 /// A cluster of a few lines. `group NAME`, `local NAME` or `resource NAME`, then words: `on=a,b`
@@ -30,21 +29,7 @@ fn cluster(lines: &[&str]) -> ClusterConfig {
         addresses: BTreeMap::new(),
     };
     let mut config = ClusterConfig {
-        settings: ClusterSettings {
-            votes: Default::default(),
-            fences: BTreeMap::new(),
-            on_hang: Default::default(),
-            notify: Default::default(),
-            name: "test".into(),
-            comment: String::new(),
-            timing: Timing::from_detect(Duration::from_secs(1)),
-            least_detect: None,
-            startup_wait: Duration::ZERO,
-            networks: BTreeMap::new(),
-            heartbeats: Vec::new(),
-            port: 1,
-            heartbeat_port: 2,
-        },
+        settings: ClusterSettings { startup_wait: Duration::ZERO, ..ClusterSettings::new("test") },
         servers: (1..).zip(names).map(|(number, name)| (name.into(), server(number))).collect(),
         groups: BTreeMap::new(),
         types: BTreeMap::new(),

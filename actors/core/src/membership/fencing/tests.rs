@@ -8,7 +8,6 @@ use super::*;
 use crate::{
     config::{ClusterSettings, FenceConfig},
     ids::Lineage,
-    timing::Timing,
 };
 
 fn settings(devices: &[(&str, u32)]) -> ClusterSettings {
@@ -21,19 +20,9 @@ fn settings(devices: &[(&str, u32)]) -> ClusterSettings {
         delay: Duration::from_secs(2),
     };
     ClusterSettings {
-        name: "test".into(),
-        comment: String::new(),
-        timing: Timing::from_detect(Duration::from_secs(1)),
-        least_detect: None,
         startup_wait: Duration::from_secs(5),
-        networks: BTreeMap::new(),
-        heartbeats: Vec::new(),
-        port: 1,
-        heartbeat_port: 2,
-        votes: Default::default(),
-        on_hang: Default::default(),
-        notify: Default::default(),
         fences: devices.iter().map(|(name, retries)| ((*name).into(), device(*retries))).collect(),
+        ..ClusterSettings::new("test")
     }
 }
 

@@ -28,7 +28,6 @@ use crate::{
         mirror::{Volume, VolumeCommand},
     },
     time::WallTime,
-    timing::Timing,
 };
 
 /// How often things happened.
@@ -130,19 +129,8 @@ fn config(sides: usize) -> ClusterConfig {
     };
     ClusterConfig {
         settings: ClusterSettings {
-            votes: Default::default(),
-            fences: BTreeMap::new(),
-            on_hang: Default::default(),
-            notify: Default::default(),
-            name: "mirror".into(),
-            comment: String::new(),
-            timing: Timing::from_detect(std::time::Duration::from_secs(1)),
-            least_detect: None,
             startup_wait: std::time::Duration::ZERO,
-            networks: BTreeMap::new(),
-            heartbeats: Vec::new(),
-            port: 1,
-            heartbeat_port: 2,
+            ..ClusterSettings::new("mirror")
         },
         servers: servers.into_iter().zip((1..).map(server)).collect(),
         groups: BTreeMap::from([(group(), db)]),

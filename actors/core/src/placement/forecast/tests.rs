@@ -15,7 +15,6 @@ use crate::{
         state::{Facts, GroupReport, GroupState, ResourceReport, ResourceState, StartEvent},
     },
     time::WallTime,
-    timing::Timing,
 };
 
 fn exec(needs: &[&str]) -> ResourceConfig {
@@ -47,19 +46,9 @@ fn config(servers: &[&str], networks: &[&str]) -> ClusterConfig {
     };
     ClusterConfig {
         settings: ClusterSettings {
-            votes: Default::default(),
-            fences: BTreeMap::new(),
-            on_hang: Default::default(),
-            notify: Default::default(),
-            name: "demo".into(),
-            comment: String::new(),
-            timing: Timing::from_detect(Duration::from_secs(1)),
-            least_detect: None,
             startup_wait: Duration::from_secs(10),
-            networks: BTreeMap::new(),
             heartbeats: networks.iter().map(|n| HeartbeatPath::Lan { network: (*n).into() }).collect(),
-            port: 1,
-            heartbeat_port: 2,
+            ..ClusterSettings::new("demo")
         },
         servers: servers.iter().enumerate().map(|(at, name)| ((*name).into(), server(at))).collect(),
         groups: BTreeMap::from([

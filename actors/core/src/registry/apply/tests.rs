@@ -24,7 +24,6 @@ use crate::{
             ServerMode, StartEvent, Target, VERSIONS_LIMIT,
         },
     },
-    timing::Timing,
 };
 
 mod access;
@@ -87,21 +86,7 @@ fn config() -> ClusterConfig {
         addresses: BTreeMap::new(),
     };
     ClusterConfig {
-        settings: ClusterSettings {
-            votes: Default::default(),
-            fences: BTreeMap::new(),
-            on_hang: Default::default(),
-            notify: Default::default(),
-            name: "test".into(),
-            comment: String::new(),
-            timing: Timing::from_detect(Duration::from_secs(1)),
-            least_detect: None,
-            startup_wait: Duration::from_secs(5),
-            networks: BTreeMap::new(),
-            heartbeats: Vec::new(),
-            port: 1,
-            heartbeat_port: 2,
-        },
+        settings: ClusterSettings { startup_wait: Duration::from_secs(5), ..ClusterSettings::new("test") },
         servers: (1..).zip(["kiki", "lala", "momo"]).map(|(n, name)| (name.into(), server(n))).collect(),
         groups: BTreeMap::from([
             ("web".into(), group(&["kiki", "lala"])),

@@ -12,6 +12,7 @@ use crate::{
     },
     registry::lease_bounds::LeaseBound,
     time::Timestamp,
+    timing::Timing,
 };
 
 fn times(detect_ms: u64, watchdog_s: u64) -> Timing {
