@@ -83,17 +83,12 @@ pub(crate) fn assemble(draft: Draft) -> Option<(ClusterConfig, ScriptSpans)> {
     let settings = ClusterSettings {
         votes,
         fences,
-        on_hang: cluster.on_hang,
         notify: draft.notify.unwrap_or_default().into(),
         name: cluster.name?.into_inner(),
-        comment: cluster.comment,
         timing: cluster.timing?,
-        least_detect: cluster.least_detect,
-        startup_wait: cluster.startup_wait,
         networks,
         heartbeats: heartbeats.collect::<Option<_>>()?,
-        port: cluster.port,
-        heartbeat_port: cluster.heartbeat_port,
+        ..cluster.settings
     };
     let mut groups = BTreeMap::new();
     let mut spans = ScriptSpans::new();

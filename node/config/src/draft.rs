@@ -5,10 +5,10 @@ use std::{collections::BTreeMap, net::IpAddr, path::PathBuf, time::Duration};
 
 use tasuki_core::{
     config::{
-        AddressExtras, AttributeConfig, Automatic, Cardinality, Exclusive, ExecConfig, FenceKind,
-        FinalAction, MirrorDiskConfig, MonitorTiming, NetworkUse, Notify, OnHang, Placement, PlacementPolicy,
-        QuorumLoss, StartDependency, StartFailurePolicy, Startup, StopDependency, StopFailurePolicy,
-        TypedConfig, Value,
+        AddressExtras, AttributeConfig, Automatic, Cardinality, ClusterSettings, Exclusive, ExecConfig,
+        FenceKind, FinalAction, MirrorDiskConfig, MonitorTiming, NetworkUse, Notify, Placement,
+        PlacementPolicy, QuorumLoss, StartDependency, StartFailurePolicy, Startup, StopDependency,
+        StopFailurePolicy, TypedConfig, Value,
     },
     timing::Timing,
     types::{self, EXEC, FLOATING_IP, MIRROR_DISK, Rank, ResourceType},
@@ -85,13 +85,9 @@ impl Draft {
 
 pub(crate) struct ClusterDraft {
     pub(crate) name: Option<Name>,
-    pub(crate) comment: String,
     pub(crate) timing: Option<Timing>,
-    pub(crate) least_detect: Option<Duration>,
-    pub(crate) startup_wait: Duration,
-    pub(crate) on_hang: OnHang,
-    pub(crate) port: u16,
-    pub(crate) heartbeat_port: u16,
+    /// The values of all other keys that have a field there.
+    pub(crate) settings: ClusterSettings,
     /// The short form of a `[[witness]]`.
     pub(crate) witness: Option<WitnessDraft>,
     /// The short form of `files` in `[votes]`.

@@ -141,6 +141,11 @@ impl<'a> Section<'a> {
         self.table.get_key_value(key).map_or_else(|| self.span.clone(), |(key, _)| key.span())
     }
 
+    /// The span of a key's value; of the section's header if the key is absent.
+    pub(crate) fn value_span(&self, key: &str) -> Span {
+        self.get(key).map_or_else(|| self.span.clone(), Spanned::span)
+    }
+
     /// Each key with its value, when the keys are names that the user chose.
     pub(crate) fn entries(&self) -> impl Iterator<Item = (Spanned<String>, &'a Spanned<DeValue<'a>>)> {
         self.table.iter().map(|(key, value)| (Spanned::new(key.span(), key.get_ref().to_string()), value))

@@ -6,7 +6,11 @@
 
 use std::{env, fmt::Write as _, fs, path::Path};
 
-use tasuki_config::{Code, parse};
+use tasuki_config::{
+    Code,
+    form::{Field, cluster_fields, exec_fields},
+    parse,
+};
 use tasuki_core::{
     config::Value,
     types::{AttributeKind, BuiltIn, ResourceType, TYPES, find},
@@ -78,7 +82,19 @@ fn section(name: &str) -> Part {
     let source = fs::read_to_string(file).unwrap();
     let lines = source.lines().map_while(|line| line.strip_prefix("//!"));
     let lines: Vec<&str> = lines.map(|line| line.strip_prefix(' ').unwrap_or(line)).collect();
-    part(&lines.join("\n"))
+    let text = lines.join("\n");
+    let fields = match name {
+        "cluster" => cluster_fields(),
+        "exec" => exec_fields(),
+        _ => return part(&text),
+    };
+    let row = |Field { key, about, default, needed, .. }: &Field| {
+        let absent = if *needed { "needed" } else { "none" };
+        let default = if default.is_empty() { absent } else { default };
+        format!("| `{key}` | {} | {default} |\n", about.trim_end_matches('.'))
+    };
+    let rows: String = fields.iter().map(row).collect();
+    part(&text.replacen("\n\n", &format!("\n\n| key | meaning | default |\n|---|---|---|\n{rows}\n"), 1))
 }
 
 fn table(of: &ResourceType) -> Part {

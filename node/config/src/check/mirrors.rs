@@ -207,8 +207,8 @@ fn mounts(reading: &Reading, draft: &Draft) {
 fn ports(reading: &Reading, draft: &Draft) {
     let Some(cluster) = &draft.cluster else { return };
     let mut used: BTreeMap<u16, String> = BTreeMap::from([
-        (cluster.port, "the servers' own calls".to_owned()),
-        (cluster.heartbeat_port, "heartbeats".to_owned()),
+        (cluster.settings.port, "the servers' own calls".to_owned()),
+        (cluster.settings.heartbeat_port, "heartbeats".to_owned()),
         (WEB_PORT, "the web manager".to_owned()),
     ]);
     let mut common: Option<(u16, &str)> = None;

@@ -16,7 +16,7 @@ pub(super) fn choices(words: impl IntoIterator<Item = String>) -> Vec<Choice> {
     words.into_iter().map(|word| Choice { word, about: String::new() }).collect()
 }
 
-pub(super) fn one<T>(all: &[(&str, T)]) -> Input {
+pub(crate) fn one<T>(all: &[(&str, T)]) -> Input {
     Input::Word(choices(words(all)))
 }
 

@@ -2,7 +2,7 @@
 //! the manual says.
 
 use tasuki_core::{
-    config::{Value, type_tree::Attribute},
+    config::{ClusterSettings, Value, type_tree::Attribute},
     ids::TypeName,
     types::{self, AttributeKind, BuiltIn, MIRROR_DISK, ROOT, ResourceType},
 };
@@ -14,7 +14,10 @@ use super::{
     manual::{Row, row},
 };
 use crate::{
-    section::{cluster, fence, group, heartbeat, monitor, network, policies, resource, votes, witness},
+    section::{
+        cluster, exec, fence, group, heartbeat, monitor, network, policies, resource, table::Key, votes,
+        witness,
+    },
     write::text::value,
 };
 
@@ -253,34 +256,10 @@ impl Written<'_> {
             fields.push(field("per_server", Input::Any, &about).on(Shelf::More));
         }
         if !root.facts.by_table && !root.is_address() && root.name != MIRROR_DISK {
-            let own = [
-                ("recover", Input::Command),
-                ("environment_file", Input::Text),
-                ("only_configures", Input::Flag),
-                ("read_only", Input::Flag),
-            ];
-            let own = own.into_iter().filter(|(key, _)| attributes.iter().all(|one| one.name != *key));
-            let own: Vec<(&str, Input)> = own.collect();
-            let own =
-                own.into_iter().map(|(key, input)| described("A program, or a pair of scripts", key, input));
-            fields.extend(own.map(|field| field.on(Shelf::More)));
-            if attributes.iter().all(|one| one.name != "limits") {
-                for (key, input, about) in [
-                    (
-                        "limits.open_files",
-                        Input::Number,
-                        "So many files each of its processes may have open.",
-                    ),
-                    ("limits.memory", Input::Text, "So much memory all of them may use, such as `2 GiB`."),
-                    (
-                        "limits.cpu_percent",
-                        Input::Number,
-                        "So much of processors all of them may use; 100 are one.",
-                    ),
-                ] {
-                    fields.push(field(key, input, about).on(Shelf::More));
-                }
-            }
+            // Attributes of the type have their fields already.
+            let is_new =
+                |field: &Field| attributes.iter().all(|one| field.key.split('.').next() != Some(&one.name));
+            fields.extend(exec_fields().into_iter().filter(is_new));
         }
         if member {
             let others = self
@@ -371,7 +350,7 @@ impl Written<'_> {
             }
             name => {
                 let keys = look(name).map(|look| look.keys).unwrap_or_default();
-                keys.iter().map(|row| self.row_field(row)).collect()
+                keys.iter().map(|row| row_field(row, self.input(row.kind))).collect()
             }
         };
         let recovery = [
@@ -403,19 +382,6 @@ impl Written<'_> {
         );
         let more = more.into_iter().map(|field| field.on(Shelf::More));
         front.into_iter().chain(own).chain(recovery).chain(more).collect()
-    }
-
-    /// A row of a monitor's table.
-    fn row_field(&self, row: &BuiltIn) -> Field {
-        let shelf = if row.required || FRONT.contains(&row.name) { Shelf::Front } else { Shelf::More };
-        Field {
-            key: row.name.to_owned(),
-            input: self.input(row.kind),
-            about: row.doc.to_owned(),
-            default: row.default.value().as_ref().map(told).unwrap_or_default(),
-            needed: row.required,
-            shelf,
-        }
     }
 
     fn input(&self, kind: AttributeKind) -> Input {
@@ -480,42 +446,52 @@ fn of<const N: usize>(title: &str, keys: [(&str, Input); N]) -> Vec<Field> {
     keys.into_iter().map(|(key, input)| described(title, key, input)).collect()
 }
 
-fn cluster_fields() -> Vec<Field> {
-    let title = "[cluster]";
-    let mut fields = of(title, [("name", Input::Text), ("comment", Input::Text), ("detect", Input::Time)]);
-    let more = of(
-        title,
-        [
-            ("least_detect", Input::Time),
-            ("startup_wait", Input::Time),
-            ("on_hang", one(&cluster::ON_HANG)),
-            ("witness", Input::Text),
-            ("voting_file", Input::Text),
-            ("fence", Input::Text),
-            ("port", Input::Number),
-            ("heartbeat_port", Input::Number),
-        ],
-    );
-    fields.extend(more.into_iter().map(|field| field.on(Shelf::More)));
-    let times = [
-        "beat",
-        "path_late",
-        "path_lost",
-        "election_min",
-        "election_max",
-        "lease",
-        "guard_budget",
-        "clock_margin",
-        "watchdog",
-    ];
-    let times = times.map(|key| described(title, &format!("timing.{key}"), Input::Time).on(Shelf::Times));
-    fields.extend(times);
-    fields
+/// The fields of `[cluster]` and `[cluster.timing]`.
+#[must_use]
+pub fn cluster_fields() -> Vec<Field> {
+    let defaults = ClusterSettings::new("");
+    let own = cluster::KEYS.iter().map(|key| match key.name {
+        "name" => key_field("", key, &defaults).on(Shelf::Front).needed(),
+        "comment" | "detect" => key_field("", key, &defaults).on(Shelf::Front),
+        _ => key_field("", key, &defaults),
+    });
+    let timing = |key| key_field("timing.", key, &defaults.timing).on(Shelf::Times);
+    own.chain(cluster::TIMING_KEYS.iter().map(timing)).collect()
+}
+
+/// The fields that a program has beyond those of every resource.
+#[must_use]
+pub fn exec_fields() -> Vec<Field> {
+    let defaults = exec::defaults();
+    let fields = exec::KEYS.iter().flat_map(|key| match exec::attribute(key.name) {
+        Some(row) => vec![row_field(row, key.input.clone())],
+        None if key.name == "limits" => {
+            exec::LIMIT_KEYS.iter().map(|key| key_field("limits.", key, &defaults.limits)).collect()
+        }
+        None => vec![key_field("", key, &defaults)],
+    });
+    fields.collect()
+}
+
+fn key_field<T>(prefix: &str, key: &Key<T>, defaults: &T) -> Field {
+    let default =
+        if key.default.is_empty() { as_code(&key.literal(defaults)) } else { key.default.to_owned() };
+    Field { default, ..field(&format!("{prefix}{}", key.name), key.input.clone(), key.doc).on(Shelf::More) }
+}
+
+fn row_field(row: &BuiltIn, input: Input) -> Field {
+    let shelf = if row.required || FRONT.contains(&row.name) { Shelf::Front } else { Shelf::More };
+    let default = row.default.value().as_ref().map(told).unwrap_or_default();
+    Field { default, needed: row.required, ..field(row.name, input, row.doc).on(shelf) }
 }
 
 /// A default as the manual writes it.
 fn told(default: &Value) -> String {
-    match value(default).trim_matches('"') {
+    as_code(&value(default))
+}
+
+fn as_code(literal: &str) -> String {
+    match literal.trim_matches('"') {
         "" => String::new(),
         text => format!("`{text}`"),
     }
@@ -535,8 +511,7 @@ mod tests {
     use crate::form::manual::keys;
 
     /// What has no field of its own, and how it is said instead.
-    const OTHERWISE: [(&str, &str); 6] = [
-        ("[cluster]", "timing"),
+    const OTHERWISE: [(&str, &str); 5] = [
         ("[[server]]", "addresses"),
         ("[[witness]]", "address"),
         ("[[group]]", "resource"),

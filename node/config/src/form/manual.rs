@@ -73,11 +73,10 @@ mod tests {
 
     #[test]
     fn the_manual_is_found_by_heading_and_key() {
-        let detect = row("[cluster]", "detect");
-        assert!(detect.meaning.starts_with("about how long a lost server"), "{detect:?}");
-        assert_eq!((detect.default.as_str(), detect.needed), ("`auto`", false));
-        assert!(row("[cluster]", "name").needed && !row("[cluster]", "comment").needed);
-        assert!(row("[cluster]", "timing.lease").meaning.contains("cannot renew"));
+        let port = row("[[witness]]", "port");
+        assert!(port.meaning.contains("TCP port"), "{port:?}");
+        assert_eq!((port.default.as_str(), port.needed), ("29004", false));
+        assert!(row("[[group]]", "name").needed && !row("[[group]]", "comment").needed);
         let timeouts =
             ["start_timeout", "stop_timeout"].map(|key| row("type = \"mirror_disk\"", key).default);
         assert_eq!(timeouts, ["`5m`", "`1m`"]);

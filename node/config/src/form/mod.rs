@@ -13,7 +13,7 @@
 //! | `rename` | another name for something, wherever the text speaks of it |
 
 mod change;
-mod choices;
+pub(crate) mod choices;
 mod fields;
 mod input;
 mod manual;
@@ -26,7 +26,7 @@ use tasuki_core::config::type_tree::TypeTree;
 use toml::{Spanned, de::DeTable};
 
 pub use self::{
-    fields::{Field, Shelf},
+    fields::{Field, Shelf, cluster_fields, exec_fields},
     input::{Choice, Input, listed, names, program},
     place::{Part, Place},
 };

@@ -1,73 +1,119 @@
-//! `[cluster]`: settings of the cluster as a whole, and `[cluster.timing]`.
+//! `[cluster]`: cluster-wide settings.
 //!
-//! | key | meaning | default |
-//! |---|---|---|
-//! | `name`, `comment` | | name needed |
-//! | `detect` | about how long a lost server goes unnoticed: every other time follows from it; `auto`: as short as these servers can keep; at most `10m` | `auto` |
-//! | `least_detect` | the shortest that `auto` may choose, from `200ms` to `10s`; a second at the least with a tie-break | `500ms` |
-//! | `timing` | single times otherwise than they follow, see below | from `detect` |
-//! | `startup_wait` | at a cold start a group waits so long for its home server before another one is taken | `30s` |
-//! | `on_hang` | a server on which Tasuki itself hangs: all that it runs is killed (`stop`), or its machine is reset (`reset`) | `stop` |
-//! | `port` | TCP port of the services for operators and between servers | 29001 |
-//! | `heartbeat_port` | UDP port of the heartbeats | 29002 |
-//! | `witness` | the short form of a `[[witness]]`: `"ADDRESS:PORT"` | none |
-//! | `voting_file` | the short form of `files` in `[votes]`: one file | none |
-//! | `fence` | the fencing device of every server that names no other; it also breaks the tie of two | none |
+//! All timeouts derive from `detect`; the keys of `[cluster.timing]` override them one by one. An override of any
+//! but `watchdog` needs a fixed `detect`: it is an error together with `detect = "auto"` or `least_detect`, and if
+//! `detect` is absent, it fixes `detect` at `1s`. The resulting values must satisfy all of these (TSK-1014):
 //!
-//! | key of `timing` | meaning | of `detect` |
-//! |---|---|---|
-//! | `beat` | between two beats on a heartbeat path to or from the leader; between two others, four times as long | 5 % |
-//! | `path_late`, `path_lost` | a path that has been silent so long is in caution, then in error | 15 %, 30 % |
-//! | `election_min`, `election_max` | a leader that has been silent so long is replaced | 12 % to 20 % |
-//! | `lease` | a server that cannot renew its lease for so long stops what it runs | 80 % |
-//! | `guard_budget` | what it then has to stop everything | 10 % |
-//! | `clock_margin` | what two servers' clocks may drift apart meanwhile | from the others |
-//! | `watchdog` | the time-out of the servers' watchdogs | no watchdog |
+//! - `beat` ≥ 5 ms and `guard_budget` ≥ 20 ms
+//! - 2 × `beat` ≤ `path_late` < `path_lost`
+//! - 2 × `beat` ≤ `election_min` < `election_max`
+//! - `lease` > 3 × `election_max` + `beat`, so that the surviving servers keep their leases through an election
+//! - `clock_margin` ≥ its default, which is computed from `lease`, `guard_budget` and `watchdog`
 
-use std::time::Duration;
+use std::{sync::LazyLock, time::Duration};
 
 use tasuki_core::{
-    config::OnHang,
+    config::{ClusterSettings, OnHang},
     membership::knob,
     timing::{Timing, TimingError},
 };
 use toml::Spanned;
 
-use super::user_space::{UserSpace, either};
-use crate::{draft::ClusterDraft, problem::Code, reader::Section, source::Span, units::format_duration};
+use super::{
+    table::{self, Codec, Key, TEXT, TIME, key, plain},
+    user_space::{UserSpace, either},
+};
+use crate::{
+    draft::ClusterDraft,
+    form::{Input, choices::one},
+    problem::Code,
+    reader::Section,
+    source::Span,
+    units::format_duration,
+    write::{
+        sheet::{Item, Sheet},
+        text::{quoted, time, word},
+    },
+};
 
-/// About how long a lost server goes unnoticed.
-pub(crate) const DEFAULT_DETECT: Duration = Duration::from_secs(1);
-/// A home server that is late at a cold start is waited for this long.
-pub(crate) const DEFAULT_STARTUP_WAIT: Duration = Duration::from_secs(30);
-/// TCP port of the gRPC services.
-pub(crate) const DEFAULT_PORT: u16 = 29001;
-/// UDP port of the heartbeats.
-pub(crate) const DEFAULT_HEARTBEAT_PORT: u16 = 29002;
+/// The keys of `[cluster]`, in the order in which they are written. Defaults come from [`ClusterSettings::new`].
+#[rustfmt::skip]
+pub(crate) static KEYS: LazyLock<Vec<Key<ClusterSettings>>> = LazyLock::new(|| vec![
+    Key::special("name", Input::Text, "The cluster's name."),
+    key!(ClusterSettings.comment, TEXT, "Free text."),
+    Key::special("detect", Input::Time, "The failure detection timeout, at most `10m`. `auto` chooses the shortest that the servers can sustain.")
+        .default("`auto`").written(detect),
+    key!(ClusterSettings.least_detect, TIME, "The lower bound for `detect = \"auto\"`, from `200ms` to `10s`. With a tie-break the bound is at least `1s`.")
+        .default("`500ms`"),
+    key!(ClusterSettings.startup_wait, TIME, "How long a group waits for its home server at a cold start before it starts elsewhere."),
+    key!(ClusterSettings.on_hang, hang_action(), "The action when Tasuki hangs on a server: `stop` kills all its resources, `reset` resets the machine."),
+    Key::special("witness", Input::Text, "Shorthand for a `[[witness]]`: `\"ADDRESS:PORT\"`."),
+    Key::special("voting_file", Input::Text, "Shorthand for `files` in `[votes]`, with one file."),
+    Key::special("fence", Input::Text, "The default fencing device of all servers. With two servers it is also the tie-break."),
+    key!(ClusterSettings.port, PORT, "The TCP port for the API and for calls between servers."),
+    key!(ClusterSettings.heartbeat_port, PORT, "The UDP port for heartbeats."),
+]);
 
-/// What becomes of a server that hangs.
+/// The keys of `[cluster.timing]`.
+#[rustfmt::skip]
+pub(crate) static TIMING_KEYS: LazyLock<Vec<Key<Timing>>> = LazyLock::new(|| vec![
+    key!(Timing.beat, POSITIVE_TIME, "The heartbeat interval to and from the leader; four times as long between other servers.").default("5 % of `detect`"),
+    key!(Timing.path_late, POSITIVE_TIME, "The silence after which a heartbeat path is in state Caution.").default("15 % of `detect`"),
+    key!(Timing.path_lost, POSITIVE_TIME, "The silence after which a heartbeat path is in state Error.").default("30 % of `detect`"),
+    key!(Timing.election_min, POSITIVE_TIME, "The lower bound of the election timeout.").default("12 % of `detect`"),
+    key!(Timing.election_max, POSITIVE_TIME, "The upper bound of the election timeout.").default("20 % of `detect`"),
+    key!(Timing.lease, POSITIVE_TIME, "The lease duration. A server that cannot renew its lease for this long self-fences.").default("80 % of `detect`"),
+    key!(Timing.guard_budget, POSITIVE_TIME, "The guard's time to stop all resources after the lease has expired.").default("10 % of `detect`"),
+    key!(Timing.clock_margin, POSITIVE_TIME, "The allowance for clock drift between two servers during a lease.").default("the smallest safe value"),
+    key!(Timing.watchdog, POSITIVE_TIME, "The timeout of the servers' watchdogs.").default("no watchdog"),
+]);
+
+const POSITIVE_TIME: Codec<Duration> = Codec {
+    input: Input::Time,
+    read: |section, key| section.positive_duration(key).map(Spanned::into_inner),
+    write: TIME.write,
+};
+const PORT: Codec<u16> = Codec {
+    input: Input::Number,
+    read: |section, key| section.integer(key, 1..=u32::from(u16::MAX))?.into_inner().try_into().ok(),
+    write: plain,
+};
+
 pub(crate) const ON_HANG: [(&str, OnHang); 2] = [("stop", OnHang::Stop), ("reset", OnHang::Reset)];
 
-/// Above this, "detect" is no detection any more.
+fn hang_action() -> Codec<OnHang> {
+    Codec {
+        input: one(&ON_HANG),
+        read: |section, key| section.choice(key, &ON_HANG).map(Spanned::into_inner),
+        write: |action| Item::Value(quoted(word(&ON_HANG, *action))),
+    }
+}
+
+/// The value of `detect` that lets the cluster choose it.
+const AUTOMATIC: &str = "auto";
+/// The initial value of an automatic `detect`, and the value for overrides without `detect`.
+const DEFAULT_DETECT: Duration = Duration::from_secs(1);
 const LONGEST_DETECT: Duration = Duration::from_secs(600);
+
+fn detect(settings: &ClusterSettings) -> Option<Item> {
+    let Timing { automatic, detect, .. } = settings.timing;
+    Some(Item::Value(if automatic { quoted(AUTOMATIC) } else { time(detect) }))
+}
 
 pub(crate) fn read(mut section: Section<'_>, user_space: UserSpace) -> ClusterDraft {
     section.what = "[cluster]".to_owned();
     section.need("name", "name = \"…\"");
-    let (name, comment) = (section.string("name"), section.comment());
+    let mut settings = ClusterSettings::new("");
+    let given = table::read(&section, KEYS.iter(), &mut settings);
     let timing = read_timing(&section, user_space.watchdog);
+    settings.least_detect =
+        settings.least_detect.filter(|least| least_fits(&section, *least, timing.as_ref()));
+    let own = given.contains(&"on_hang").then_some(settings.on_hang);
+    settings.on_hang = either(&section, own, "on_hang", user_space.action).unwrap_or(settings.on_hang);
     let draft = ClusterDraft {
-        name,
-        comment,
-        least_detect: least_detect(&section, timing.as_ref()),
+        name: section.string("name"),
         timing,
-        on_hang: value_or(
-            either(&section, section.choice("on_hang", &ON_HANG), "on_hang", user_space.action),
-            OnHang::default(),
-        ),
-        startup_wait: value_or(section.duration("startup_wait"), DEFAULT_STARTUP_WAIT),
-        port: port(&section, "port", DEFAULT_PORT),
-        heartbeat_port: port(&section, "heartbeat_port", DEFAULT_HEARTBEAT_PORT),
+        settings,
         witness: super::witness::short(&section),
         voting_file: super::votes::short(&section),
         fence: section.string("fence"),
@@ -76,56 +122,43 @@ pub(crate) fn read(mut section: Section<'_>, user_space: UserSpace) -> ClusterDr
     draft
 }
 
-fn value_or<T>(value: Option<Spanned<T>>, default: T) -> T {
-    value.map_or(default, Spanned::into_inner)
-}
-
-fn port(section: &Section<'_>, key: &'static str, default: u16) -> u16 {
-    let port = section.integer(key, 1..=u32::from(u16::MAX));
-    port.and_then(|port| u16::try_from(port.into_inner()).ok()).unwrap_or(default)
-}
-
-/// The times of one knob, with another lease, guard budget or watchdog. The clock margin follows them,
-/// so that changing one of them alone keeps R9.
-pub(crate) fn derive(
-    detect: Duration,
-    lease: Option<Duration>,
-    guard_budget: Option<Duration>,
-    watchdog: Option<Duration>,
-) -> Timing {
-    let mut timing = Timing::from_detect(detect);
-    timing.lease = lease.unwrap_or(timing.lease);
-    timing.guard_budget = guard_budget.unwrap_or(timing.guard_budget);
-    timing.watchdog = watchdog.unwrap_or(timing.watchdog);
-    timing.clock_margin = timing.least_clock_margin();
-    timing
-}
-
-/// What `detect` says where the cluster sets it.
-pub(crate) const AUTOMATIC: &str = "auto";
-
-/// What a cluster begins with that sets it itself.
-fn automatic(watchdog: Option<Duration>) -> Timing {
-    Timing { automatic: true, ..derive(DEFAULT_DETECT, None, None, watchdog) }
+/// `[cluster]`, and `[cluster.timing]` if any time differs from what `detect` gives.
+pub(crate) fn write(settings: &ClusterSettings) -> Vec<Sheet> {
+    let mut cluster = Sheet::named("[cluster]", &settings.name);
+    let defaults = ClusterSettings::new("");
+    for key in KEYS.iter() {
+        let default = if key.name == "detect" { String::new() } else { key.literal(&defaults) };
+        key.add(&mut cluster, settings, &default);
+    }
+    let timing = &settings.timing;
+    let derived = Timing { clock_margin: timing.least_clock_margin(), ..Timing::from_detect(timing.detect) };
+    let mut overrides = Sheet::new("[cluster.timing]");
+    TIMING_KEYS.iter().for_each(|key| key.add(&mut overrides, timing, &key.literal(&derived)));
+    [cluster, overrides].into_iter().filter(|sheet| !sheet.lines.is_empty()).collect()
 }
 
 fn read_timing(section: &Section<'_>, watchdog: Option<Spanned<Duration>>) -> Option<Timing> {
-    let said = section.get("detect").map(|value| value.get_ref().as_str());
-    let asked = said == Some(Some(AUTOMATIC));
-    let detect = if asked { None } else { section.positive_duration("detect") };
-    let written = section.get("detect").map(Spanned::span);
-    let detect_is_wrong = detect.is_none() && written.is_some() && !asked;
-    let detect_span = written.unwrap_or_else(|| section.span.clone());
+    let written = section.get("detect");
+    let automatic = written.is_some_and(|value| value.get_ref().as_str() == Some(AUTOMATIC));
+    let detect = if automatic { None } else { (POSITIVE_TIME.read)(section, "detect") };
+    let mut timing = Timing::from_detect(detect.unwrap_or(DEFAULT_DETECT));
+    let mut overrides = Vec::new();
     let table = section.table("timing", "a table [cluster.timing]");
-    let mut times = table.as_ref().map(Overrides::read);
-    if watchdog.is_some() {
-        let times = times.get_or_insert_default();
-        times.watchdog = either(section, times.watchdog.take(), "timing.watchdog", watchdog);
+    let has_overrides = table.is_some() || watchdog.is_some();
+    if let Some(table) = table {
+        let given = table::read(&table, TIMING_KEYS.iter(), &mut timing);
+        overrides.extend(given.into_iter().map(|key| (key, table.value_span(key))));
+        table.finish();
     }
-    table.into_iter().for_each(Section::finish);
-    let single = times.as_ref().and_then(Overrides::first);
-    match &single {
-        Some((key, span)) if asked => {
+    let overridden = |name: &str| overrides.iter().any(|(key, _)| *key == name);
+    let own = overridden("watchdog").then_some(timing.watchdog);
+    timing.watchdog = either(section, own, "timing.watchdog", watchdog).unwrap_or(timing.watchdog);
+    // The margin follows the lease, the guard's budget and the watchdog, so that overriding one of them keeps R9.
+    if !overridden("clock_margin") {
+        timing.clock_margin = timing.least_clock_margin();
+    }
+    match overrides.iter().find(|(key, _)| *key != "watchdog") {
+        Some((key, span)) if automatic => {
             let message =
                 format!("`{key}` cannot stand beside detect = \"{AUTOMATIC}\", from which it follows");
             let problem = section.reading.problem(Code::ImpossibleTimes, span, message);
@@ -134,115 +167,35 @@ fn read_timing(section: &Section<'_>, watchdog: Option<Spanned<Duration>>) -> Op
                 .add(problem.remedy(format!("take `{key}` out, or give `detect` a time, such as \"1s\"")));
             return None;
         }
-        None if said.is_none() || asked => {
-            let watchdog = times.and_then(|times| times.watchdog).map(Spanned::into_inner);
-            return Some(automatic(watchdog));
-        }
+        None if automatic || written.is_none() => return Some(Timing { automatic: true, ..timing }),
         _ => {}
     }
-    let timing = match times {
-        None => Timing::from_detect(value_or(detect, DEFAULT_DETECT)),
-        Some(times) => {
-            let spans = times.spans();
-            let timing = times.onto(value_or(detect, DEFAULT_DETECT));
-            if !detect_is_wrong && detect_works(section, timing.detect, &detect_span) {
-                report_relations(section, &timing, &spans, &detect_span);
-            }
-            return Some(timing);
-        }
-    };
-    (!detect_is_wrong && detect_works(section, timing.detect, &detect_span)).then_some(timing)
+    let span = section.value_span("detect");
+    let works = (detect.is_some() || written.is_none()) && detect_works(section, timing.detect, &span);
+    if works {
+        report_relations(section, &timing, &overrides, &span);
+    }
+    (works || has_overrides).then_some(timing)
 }
 
-/// One of the values that a cluster sets by itself, where it does.
-fn least_detect(section: &Section<'_>, timing: Option<&Timing>) -> Option<Duration> {
-    let least = section.duration("least_detect")?;
-    let problem = |message: &str| section.reading.problem(Code::ImpossibleTimes, &least.span(), message);
+/// Whether `least_detect` is one of the steps of an automatic `detect`; reports it if not.
+fn least_fits(section: &Section<'_>, least: Duration, timing: Option<&Timing>) -> bool {
+    let span = section.value_span("least_detect");
+    let problem = |message: &str| section.reading.problem(Code::ImpossibleTimes, &span, message);
     let problem = if timing.is_some_and(|timing| !timing.automatic) {
         problem("`least_detect` is for a cluster that sets `detect` itself")
             .remedy(format!("take it out, or say detect = \"{AUTOMATIC}\" and nothing in `timing`"))
-    } else if knob::values().all(|value| value != *least.get_ref()) {
-        let next = knob::above(*least.get_ref()).or(knob::values().next_back()).unwrap_or(knob::LEAST);
+    } else if knob::values().all(|value| value != least) {
+        let next = knob::above(least).or(knob::values().next_back()).unwrap_or(knob::LEAST);
         problem("`least_detect` is none of the values that a cluster sets")
-            .found(format!("`{}`", format_duration(*least.get_ref())))
+            .found(format!("`{}`", format_duration(least)))
             .expected(knob::values().map(format_duration).collect::<Vec<_>>().join(", "))
             .remedy(format!("use \"{}\"", format_duration(next)))
     } else {
-        return Some(least.into_inner());
+        return true;
     };
     section.reading.add(problem);
-    None
-}
-
-/// The keys of `[cluster.timing]`.
-#[derive(Default)]
-struct Overrides {
-    beat: Option<Spanned<Duration>>,
-    path_late: Option<Spanned<Duration>>,
-    path_lost: Option<Spanned<Duration>>,
-    election_min: Option<Spanned<Duration>>,
-    election_max: Option<Spanned<Duration>>,
-    lease: Option<Spanned<Duration>>,
-    guard_budget: Option<Spanned<Duration>>,
-    clock_margin: Option<Spanned<Duration>>,
-    watchdog: Option<Spanned<Duration>>,
-}
-
-impl Overrides {
-    fn read(table: &Section<'_>) -> Self {
-        Self {
-            beat: table.positive_duration("beat"),
-            path_late: table.positive_duration("path_late"),
-            path_lost: table.positive_duration("path_lost"),
-            election_min: table.positive_duration("election_min"),
-            election_max: table.positive_duration("election_max"),
-            lease: table.positive_duration("lease"),
-            guard_budget: table.positive_duration("guard_budget"),
-            clock_margin: table.positive_duration("clock_margin"),
-            watchdog: table.positive_duration("watchdog"),
-        }
-    }
-
-    /// The first of them that follows from `detect`.
-    fn first(&self) -> Option<(&'static str, Span)> {
-        self.spans().into_iter().find(|(key, _)| *key != "watchdog")
-    }
-
-    fn spans(&self) -> Vec<(&'static str, Span)> {
-        [
-            ("beat", &self.beat),
-            ("path_late", &self.path_late),
-            ("path_lost", &self.path_lost),
-            ("election_min", &self.election_min),
-            ("election_max", &self.election_max),
-            ("lease", &self.lease),
-            ("guard_budget", &self.guard_budget),
-            ("clock_margin", &self.clock_margin),
-            ("watchdog", &self.watchdog),
-        ]
-        .into_iter()
-        .filter_map(|(key, value)| Some((key, value.as_ref()?.span())))
-        .collect()
-    }
-
-    fn onto(self, detect: Duration) -> Timing {
-        let lease = self.lease.map(Spanned::into_inner);
-        let guard_budget = self.guard_budget.map(Spanned::into_inner);
-        let base = derive(detect, lease, guard_budget, self.watchdog.map(Spanned::into_inner));
-        Timing {
-            detect,
-            beat: value_or(self.beat, base.beat),
-            path_late: value_or(self.path_late, base.path_late),
-            path_lost: value_or(self.path_lost, base.path_lost),
-            election_min: value_or(self.election_min, base.election_min),
-            election_max: value_or(self.election_max, base.election_max),
-            lease: base.lease,
-            guard_budget: base.guard_budget,
-            clock_margin: value_or(self.clock_margin, base.clock_margin),
-            watchdog: base.watchdog,
-            automatic: false,
-        }
-    }
+    false
 }
 
 /// Whether the knob alone gives a possible set of times; reports it if not, as one mistake.

@@ -1,116 +1,209 @@
 //! A program, or a pair of scripts: `type = "exec"` and every type below it.
 //!
-//! | key | meaning | default |
-//! |---|---|---|
-//! | `start` | program and arguments: one text, split as a shell would, or a list of words | needed |
-//! | `stop` | as `start`; without one, what runs gets SIGTERM, then SIGKILL | none |
-//! | `wait` | `true`: the start command must end with 0; `false`: it keeps running | `true` |
-//! | `watch` | with `wait = false`: notice by itself when the program ends | `true` |
-//! | `user`, `directory`, `environment` | as whom and where it runs, with which variables besides | Tasuki's own |
-//! | `environment_file` | a file on each server with more variables, a `NAME=value` a line, for passwords: they stand neither in the configuration nor in the registry | none |
-//! | `start_timeout`, `stop_timeout` | how long the commands may take | `30m` |
-//! | `script_timeout` | how long each command may take that has no time-out of its own | none |
-//! | `check` | a command whose exit code says how it does: 0 online, 1 ended, 2 ended as planned, 3 unknown, 4 intermediate, anything else failed | none |
-//! | `check_interval` | between two checks | `1m` |
-//! | `check_timeout` | how long one check may take | `1m` |
-//! | `only_configures` | `start` leaves nothing running (a route, a setting); without it, a `start` that hands its program to another service manager is refused | `false` |
-//! | `limits` | what `start` and what it leaves running may use at most: `{ open_files = 65536, memory = "2 GiB", cpu_percent = 150 }`, or some of them. `open_files` counts for each process, the others for all together; 100 percent are one processor | none |
-//! | `recover` | a command for a server that is back after a failure while another one runs this; with `CLP_EVENT` = `RECOVER` | none |
-//! | `read_only` | it only reads: in a group with `on_quorum_loss = "read_only"` it runs on without a lease | `false` |
-//!
 //! A program may lock 8 MiB of memory, as a service of systemd may. One that needs more (`memory_lock`, large pages)
 //! asks for it in its start script: `ulimit -l unlimited`.
 
-use std::{collections::BTreeMap, path::PathBuf, time::Duration};
+use std::{collections::BTreeMap, path::PathBuf, sync::LazyLock, time::Duration};
 
-use tasuki_core::config::{CheckConfig, ExecConfig, HIDDEN, ProgramLimits, is_secret, lacks_passwords};
+use tasuki_core::{
+    config::{CheckConfig, ExecConfig, HIDDEN, ProgramLimits, is_secret, lacks_passwords},
+    types::{self, BuiltIn, Preset, ROOT},
+};
 use toml::Spanned;
 
-use crate::{draft::ExecDraft, problem::Code, reader::Section, section::keys, shell, write::text::quoted};
+use super::{
+    keys,
+    table::{self, Codec, FLAG, Key, TEXT, TIME, key, plain},
+};
+use crate::{
+    draft::ExecDraft,
+    form::Input,
+    problem::Code,
+    reader::Section,
+    shell,
+    units::format_size,
+    write::{
+        sheet::{Item, Sheet},
+        text::{quoted, quoted_key, texts, value},
+    },
+};
 
-/// How long starting, and stopping, may take.
-pub(crate) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(1800);
+/// The keys of a program, in the order in which they are written. A key without a description is an [`attribute`].
+#[rustfmt::skip]
+pub(crate) static KEYS: LazyLock<Vec<Key<ExecConfig>>> = LazyLock::new(|| vec![
+    key!(ExecConfig.start, COMMAND),
+    key!(ExecConfig.stop, COMMAND),
+    key!(ExecConfig.wait, FLAG),
+    key!(ExecConfig.watch, FLAG).written(|exec| (!exec.wait).then(|| plain(&exec.watch))),
+    key!(ExecConfig.user, USER),
+    key!(ExecConfig.directory, DIRECTORY),
+    key!(ExecConfig.environment, ENVIRONMENT),
+    key!(ExecConfig.environment_file, PATH, "A file on each server with more variables, one `NAME=value` per line. It keeps passwords out of the configuration and the registry."),
+    key!(ExecConfig.start_timeout, TIMEOUT),
+    key!(ExecConfig.stop_timeout, TIMEOUT),
+    Key::special("script_timeout", Input::Time, ""),
+    Key::<ExecConfig>::special("check", Input::Command, "").written(|exec| Some((COMMAND.write)(&exec.check.as_ref()?.command))),
+    Key::<ExecConfig>::special("check_interval", Input::Time, "").written(|exec| Some((TIME.write)(&exec.check.as_ref()?.interval))),
+    Key::<ExecConfig>::special("check_timeout", Input::Time, "").written(|exec| Some((TIME.write)(&exec.check.as_ref()?.timeout))),
+    key!(ExecConfig.limits, LIMITS),
+    key!(ExecConfig.recover, COMMAND, "A command that runs, with `CLP_EVENT` = `RECOVER`, on a server that returns after a failure while another server runs the resource."),
+    key!(ExecConfig.read_only, FLAG, "The resource only reads. In a group with `on_quorum_loss = \"read_only\"` it keeps running without a lease."),
+    key!(ExecConfig.only_configures, FLAG, "`start` leaves no process running (it sets a route, for example). Without this, a `start` that calls another service manager is rejected."),
+]);
 
-/// How often a resource is checked, and how long one check may take.
-pub(crate) const DEFAULT_CHECK: Duration = Duration::from_secs(60);
+/// The keys of `limits`. They apply to `start` and to the processes that it leaves running.
+#[rustfmt::skip]
+pub(crate) static LIMIT_KEYS: LazyLock<Vec<Key<ProgramLimits>>> = LazyLock::new(|| vec![
+    key!(ProgramLimits.open_files, number::<16, { 1 << 30 }>(), "The maximum number of open files of each process of `start`."),
+    key!(ProgramLimits.memory, MEMORY, "The memory limit of all processes of `start` together, such as `2 GiB`."),
+    key!(ProgramLimits.cpu_percent, number::<1, 100_000>(), "The CPU limit of all processes of `start` together; 100 is one processor."),
+]);
 
-/// The least memory that a program can be held to.
+const COMMAND: Codec<Vec<String>> = Codec {
+    input: Input::Command,
+    read: command,
+    write: |words| Item::Value(texts(words.iter().map(String::as_str))),
+};
+pub(super) const USER: Codec<String> = Codec {
+    input: Input::Text,
+    read: |section, key| non_empty(section, key, "the name of a user of the machine"),
+    write: TEXT.write,
+};
+const PATH: Codec<PathBuf> = Codec {
+    input: Input::Text,
+    read: |section, key| keys::path(section, key).map(Spanned::into_inner),
+    write: |path| Item::Value(quoted(&path.display().to_string())),
+};
+pub(super) const DIRECTORY: Codec<PathBuf> = Codec {
+    input: Input::Text,
+    read: |section, key| non_empty(section, key, "a folder").map(PathBuf::from),
+    write: PATH.write,
+};
+const TIMEOUT: Codec<Duration> = Codec { input: Input::Time, read: timeout, write: TIME.write };
+const ENVIRONMENT: Codec<BTreeMap<String, String>> = Codec {
+    input: Input::Pairs,
+    read: environment,
+    write: |variables| {
+        Item::Table(variables.iter().map(|(name, text)| (quoted_key(name), quoted(text))).collect())
+    },
+};
+const LIMITS: Codec<ProgramLimits> = Codec {
+    input: Input::Any,
+    read: limits,
+    write: |limits| {
+        let entry = |key: &Key<_>| Some((key.name.to_owned(), (key.write)(limits)?.render()));
+        Item::Table(LIMIT_KEYS.iter().filter_map(entry).collect())
+    },
+};
+const MEMORY: Codec<u64> =
+    Codec { input: Input::Text, read: memory, write: |bytes| Item::Value(quoted(&format_size(*bytes))) };
+
+fn number<const LEAST: u32, const MOST: u32>() -> Codec<u32> {
+    let read = |section: &Section<'_>, key: &str| section.integer(key, LEAST..=MOST).map(Spanned::into_inner);
+    Codec { input: Input::Number, read, write: plain }
+}
+
+/// The smallest memory limit, in bytes.
 const LEAST_MEMORY: u64 = 1 << 20;
 
-/// Keys that came after types could have attributes called so: then they are the type's.
+/// The attribute of the root type behind a key that user types can give another default. It holds the key's
+/// description, default and range.
+pub(crate) fn attribute(key: &str) -> Option<&'static BuiltIn> {
+    types::find(ROOT)?.attributes.iter().find(|row| row.name == key)
+}
+
+fn default_time(key: &str) -> Duration {
+    match attribute(key).map(|row| row.default) {
+        Some(Preset::Seconds(seconds)) => Duration::from_secs(seconds),
+        _ => Duration::ZERO,
+    }
+}
+
+pub(crate) fn defaults() -> ExecConfig {
+    ExecConfig {
+        start: Vec::new(),
+        stop: None,
+        wait: true,
+        watch: true,
+        user: None,
+        directory: None,
+        environment: BTreeMap::new(),
+        environment_file: None,
+        start_timeout: default_time("start_timeout"),
+        stop_timeout: default_time("stop_timeout"),
+        check: None,
+        limits: ProgramLimits::default(),
+        recover: None,
+        read_only: false,
+        only_configures: false,
+    }
+}
+
+/// A key for which `is_of_type` holds is skipped: a user type may have had an attribute of that name first.
 pub(crate) fn read(section: &Section<'_>, is_of_type: impl Fn(&str) -> bool) -> Option<ExecDraft> {
     section.need("start", "start = \"PROGRAM ARGUMENT…\"");
-    let start = command(section, "start");
-    let stop = command(section, "stop");
-    let wait = section.boolean("wait").is_none_or(Spanned::into_inner);
-    let watch = section.boolean("watch");
-    if let Some(watch) = watch.as_ref().filter(|watch| wait && *watch.get_ref() && section.writes("watch")) {
+    let mut config = defaults();
+    let given = table::read(section, KEYS.iter().filter(|key| !is_of_type(key.name)), &mut config);
+    config.check = check(section);
+    if config.wait && config.watch && given.contains(&"watch") && section.writes("watch") {
         let message = format!("{} has nothing to watch: its start command ends by itself", section.what);
         let problem = section
             .reading
-            .problem(Code::BadValue, &watch.span(), message)
+            .problem(Code::BadValue, &section.value_span("watch"), message)
             .found("`true`, with wait = true")
             .expected("`watch = true` only together with `wait = false`")
             .remedy("set wait = false if the start command keeps running; take `watch` out if it ends");
         section.reading.add(problem);
     }
-    let config = ExecConfig {
-        start: Vec::new(),
-        stop,
-        wait,
-        user: non_empty(section, "user", "the name of a user of the machine"),
-        directory: non_empty(section, "directory", "a folder").map(PathBuf::from),
-        environment: environment(section),
-        environment_file: if is_of_type("environment_file") {
-            None
-        } else {
-            keys::path(section, "environment_file").map(Spanned::into_inner)
-        },
-        start_timeout: timeout(section, "start_timeout"),
-        stop_timeout: timeout(section, "stop_timeout"),
-        watch: !wait && watch.is_none_or(Spanned::into_inner),
-        check: check(section),
-        read_only: section.boolean("read_only").is_some_and(Spanned::into_inner),
-        only_configures: section.boolean("only_configures").is_some_and(Spanned::into_inner),
-        limits: if is_of_type("limits") { ProgramLimits::default() } else { limits(section) },
-        recover: if is_of_type("recover") { None } else { command(section, "recover") },
-    };
-    let recover = config.recover.as_ref().map(|_| section.key_span("recover"));
+    config.watch &= !config.wait;
+    let span = |key| given.contains(&key).then(|| section.key_span(key));
     let check = config.check.as_ref().map(|_| section.key_span("check"));
-    let stop_span = config.stop.as_ref().map(|_| section.key_span("stop"));
-    let config = ExecConfig { start: start?, ..config };
-    Some(ExecDraft { config, start: section.key_span("start"), stop: stop_span, check, recover })
+    Some(ExecDraft { config, start: span("start")?, stop: span("stop"), check, recover: span("recover") })
 }
 
-fn limits(section: &Section<'_>) -> ProgramLimits {
-    let example = "a table { open_files = 65536, memory = \"2 GiB\", cpu_percent = 150 }";
-    let Some(table) = section.table("limits", example) else { return ProgramLimits::default() };
-    let memory = table.size("memory").filter(|memory| {
-        let enough = *memory.get_ref() >= LEAST_MEMORY;
-        if !enough {
-            let problem = section
-                .reading
-                .problem(Code::BadSize, &memory.span(), format!("{} lets nothing run", table.label("memory")))
-                .found(format!("{} bytes", memory.get_ref()))
-                .expected("1 MiB or more")
-                .remedy("give it as much as it needs at its busiest, or take the key out");
-            section.reading.add(problem);
-        }
-        enough
-    });
-    let limits = ProgramLimits {
-        open_files: table.integer("open_files", 16..=1 << 30).map(Spanned::into_inner),
-        memory: memory.map(Spanned::into_inner),
-        cpu_percent: table.integer("cpu_percent", 1..=100_000).map(Spanned::into_inner),
-    };
+pub(crate) fn write(sheet: &mut Sheet, exec: &ExecConfig) {
+    let defaults = defaults();
+    for key in KEYS.iter() {
+        // A user type's `script_timeout` is the default of every timeout.
+        let inherited =
+            sheet.presets.get("script_timeout").filter(|_| key.name.ends_with("_timeout")).cloned();
+        let default = inherited.unwrap_or_else(|| match attribute(key.name) {
+            Some(row) => row.default.value().as_ref().map(value).unwrap_or_default(),
+            None => key.literal(&defaults),
+        });
+        key.add(sheet, exec, &default);
+    }
+}
+
+fn limits(section: &Section<'_>, key: &str) -> Option<ProgramLimits> {
+    let table =
+        section.table(key, "a table { open_files = 65536, memory = \"2 GiB\", cpu_percent = 150 }")?;
+    let mut limits = ProgramLimits::default();
+    table::read(&table, LIMIT_KEYS.iter(), &mut limits);
     table.finish();
-    limits
+    Some(limits)
+}
+
+fn memory(section: &Section<'_>, key: &str) -> Option<u64> {
+    let memory = section.size(key)?;
+    if *memory.get_ref() >= LEAST_MEMORY {
+        return Some(memory.into_inner());
+    }
+    let problem = section
+        .reading
+        .problem(Code::BadSize, &memory.span(), format!("{} lets nothing run", section.label(key)))
+        .found(format!("{} bytes", memory.get_ref()))
+        .expected("1 MiB or more")
+        .remedy("give it as much as it needs at its busiest, or take the key out");
+    section.reading.add(problem);
+    None
 }
 
 fn check(section: &Section<'_>) -> Option<CheckConfig> {
     let command = command(section, "check");
-    let interval = keys::time(section, "check_interval").map_or(DEFAULT_CHECK, Spanned::into_inner);
-    let timeout = within(section, "check_timeout", DEFAULT_CHECK);
+    let interval =
+        keys::time(section, "check_interval").map_or(default_time("check_interval"), Spanned::into_inner);
+    let timeout = timeout(section, "check_timeout").unwrap_or(default_time("check_timeout"));
     for key in ["check_interval", "check_timeout"] {
         if section.writes(key) && section.get("check").is_none() {
             let problem = section
@@ -129,15 +222,10 @@ fn check(section: &Section<'_>) -> Option<CheckConfig> {
     Some(CheckConfig { command: command?, interval, timeout })
 }
 
-fn timeout(section: &Section<'_>, key: &str) -> Duration {
-    within(section, key, DEFAULT_TIMEOUT)
-}
-
-/// A time-out of its own, that of all scripts, or the default.
-fn within(section: &Section<'_>, key: &str, default: Duration) -> Duration {
-    let own = keys::time(section, key);
-    let all = keys::time(section, "script_timeout").filter(|_| own.is_none());
-    own.or(all).map_or(default, Spanned::into_inner)
+/// The key's own value, or else `script_timeout`.
+fn timeout(section: &Section<'_>, key: &str) -> Option<Duration> {
+    let (own, all) = (keys::time(section, key), keys::time(section, "script_timeout"));
+    own.or(all).map(Spanned::into_inner)
 }
 
 /// A command line: one text, split as a shell would, or a list of its words.
@@ -150,7 +238,7 @@ pub(crate) fn command(section: &Section<'_>, key: &str) -> Option<Vec<String>> {
             .reading
             .problem(
                 Code::BadValue,
-                &section.get(key).map_or_else(|| section.span.clone(), Spanned::span),
+                &section.value_span(key),
                 format!("{} is no command line", section.label(key)),
             )
             .found(found)
@@ -196,18 +284,14 @@ fn for_a_shell(section: &Section<'_>, key: &str, meant: &str, line: &str) {
     let message = format!("{} has `{meant}`, which only a shell understands", section.label(key));
     let problem = section
         .reading
-        .problem(
-            Code::ForAShell,
-            &section.get(key).map_or_else(|| section.span.clone(), Spanned::span),
-            message,
-        )
+        .problem(Code::ForAShell, &section.value_span(key), message)
         .found(format!("`{meant}`, which the program gets as it stands"))
         .expected("a program and its arguments: no shell reads them")
         .remedy(format!("let a shell read it{paths}: {key} = [\"sh\", \"-c\", {}]", quoted(line)));
     section.reading.add(problem);
 }
 
-pub(crate) fn non_empty(section: &Section<'_>, key: &str, expected: &str) -> Option<String> {
+fn non_empty(section: &Section<'_>, key: &str, expected: &str) -> Option<String> {
     let text = section.string(key)?;
     if !text.get_ref().trim().is_empty() && !text.get_ref().contains('\0') {
         return Some(text.into_inner());
@@ -222,10 +306,8 @@ pub(crate) fn non_empty(section: &Section<'_>, key: &str, expected: &str) -> Opt
     None
 }
 
-fn environment(section: &Section<'_>) -> BTreeMap<String, String> {
-    let Some(table) = section.table("environment", "a table { NAME = \"value\", … }") else {
-        return BTreeMap::new();
-    };
+fn environment(section: &Section<'_>, key: &str) -> Option<BTreeMap<String, String>> {
+    let table = section.table(key, "a table { NAME = \"value\", … }")?;
     let mut environment = BTreeMap::new();
     for (name, value) in table.entries() {
         let label = format!("`{}` in {}", name.get_ref(), table.what);
@@ -260,5 +342,5 @@ fn environment(section: &Section<'_>) -> BTreeMap<String, String> {
         }
         environment.insert(name.into_inner(), value.into_inner());
     }
-    environment
+    Some(environment)
 }

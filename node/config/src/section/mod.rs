@@ -19,6 +19,7 @@ pub(crate) mod pool;
 pub(crate) mod resource;
 pub(crate) mod resource_type;
 pub(crate) mod server;
+pub(crate) mod table;
 pub(crate) mod typed;
 pub(crate) mod types;
 pub(crate) mod user_space;

@@ -23,7 +23,7 @@
 //! `failovers` times (default 1), then `final` follows (default `none`). What an `ip` monitor finds asks for that
 //! only where another server of the group is answered.
 
-use std::{collections::BTreeMap, path::PathBuf, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
 use tasuki_core::{
     config::{FinalAction, MonitorTiming, TypedConfig},
@@ -155,8 +155,8 @@ pub(crate) fn read(section: Section<'_>) -> MonitorDraft {
         Type::Exec => {
             section.need("command", "command = \"PROGRAM ARGUMENT…\"");
             let command = exec::command(&section, "command");
-            let user = exec::non_empty(&section, "user", "the name of a user of the machine");
-            let directory = exec::non_empty(&section, "directory", "a folder").map(PathBuf::from);
+            let user = (exec::USER.read)(&section, "user");
+            let directory = (exec::DIRECTORY.read)(&section, "directory");
             let span = section.key_span("command");
             command.map(|command| MonitorKindDraft::Exec { command, user, directory, span })
         }

@@ -72,10 +72,10 @@ fn read(section: Section<'_>) -> UserSpace {
 /// The one of two places that says something; both is one too many.
 pub(super) fn either<T>(
     cluster: &Section<'_>,
-    own: Option<Spanned<T>>,
+    own: Option<T>,
     key: &str,
     theirs: Option<Spanned<T>>,
-) -> Option<Spanned<T>> {
+) -> Option<T> {
     let place: Option<Span> = own.as_ref().and(theirs.as_ref()).map(Spanned::span);
     if let Some(place) = place {
         let message = format!("the monitor `{NAME}` says what `{key}` of {} says already", cluster.what);
@@ -87,5 +87,5 @@ pub(super) fn either<T>(
             .remedy("take one of the two out");
         cluster.reading.add(problem);
     }
-    own.or(theirs)
+    own.or(theirs.map(Spanned::into_inner))
 }

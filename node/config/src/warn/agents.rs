@@ -23,7 +23,7 @@ pub(super) fn slow_stops(reading: &Reading, draft: &Draft) -> Option<Problem> {
     let cluster = draft.cluster.as_ref()?;
     let budget = match cluster.timing.as_ref()? {
         Timing { automatic: true, .. } => {
-            Timing::from_detect(cluster.least_detect.unwrap_or(knob::LEAST)).guard_budget
+            Timing::from_detect(cluster.settings.least_detect.unwrap_or(knob::LEAST)).guard_budget
         }
         set => set.guard_budget,
     };

@@ -6,7 +6,7 @@ mod monitor;
 mod notify;
 mod resource;
 mod settings;
-mod sheet;
+pub(crate) mod sheet;
 pub(crate) mod text;
 mod typed;
 mod types;

@@ -4,9 +4,8 @@ use std::{collections::BTreeMap, time::Duration};
 
 use tasuki_core::{
     config::{
-        AddressExtras, Automatic, Cardinality, ClusterSettings, ExecConfig, FloatingIpConfig,
-        PlacementPolicy, ResourceConfig, ResourceDefinition, ResourceKind, Startup, Value, ValueKind,
-        type_tree::TypeTree,
+        AddressExtras, Automatic, Cardinality, ClusterSettings, FloatingIpConfig, PlacementPolicy,
+        ResourceConfig, ResourceDefinition, ResourceKind, Startup, Value, ValueKind, type_tree::TypeTree,
     },
     ids::{ResourceName, TypeName},
     types::{AttributeKind, NETWORK, ResourceType},
@@ -15,19 +14,18 @@ use tasuki_core::{
 use super::{
     dependencies, mirror_disk,
     sheet::Sheet,
-    text::{quoted, quoted_key, texts, time, value, word},
+    text::{quoted, quoted_key, texts, value, word},
     typed,
 };
 use crate::{
     assemble::network_prefix,
     section::{
         definition::{AUTO_START, PLACEMENT, UNIFORM, failback},
-        exec::{DEFAULT_CHECK, DEFAULT_TIMEOUT},
+        exec,
         group::AUTOMATIC,
         policies::{DEFAULT_STOP_FAILURE, DEFAULT_UPTIME, FINAL_ACTIONS, default_start_failure},
         types::added_by,
     },
-    units::format_size,
 };
 
 type Types = BTreeMap<TypeName, TypeWords>;
@@ -135,7 +133,7 @@ pub(super) fn type_words(tree: &TypeTree) -> BTreeMap<TypeName, TypeWords> {
 
 fn kind(sheet: &mut Sheet, resource: &ResourceConfig, settings: &ClusterSettings) {
     match &resource.kind {
-        ResourceKind::Exec(exec) => write_exec(sheet, exec),
+        ResourceKind::Exec(exec) => exec::write(sheet, exec),
         ResourceKind::FloatingIp(floating) => write_floating_ip(sheet, floating, settings),
         ResourceKind::MirrorDisk(disk) => mirror_disk::write(sheet, disk),
         ResourceKind::Typed(typed) => {
@@ -143,57 +141,6 @@ fn kind(sheet: &mut Sheet, resource: &ResourceConfig, settings: &ClusterSettings
             typed::write(sheet, of.map(|of| of.attributes).unwrap_or_default(), typed);
         }
     }
-}
-
-fn write_exec(sheet: &mut Sheet, exec: &ExecConfig) {
-    let command = |words: &Vec<String>| texts(words.iter().map(String::as_str));
-    sheet.unless("", "start", command(&exec.start));
-    if let Some(stop) = &exec.stop {
-        sheet.unless("", "stop", command(stop));
-    }
-    sheet.unless("true", "wait", exec.wait.to_string());
-    if !exec.wait {
-        sheet.unless("true", "watch", exec.watch.to_string());
-    }
-    if let Some(user) = &exec.user {
-        sheet.unless("", "user", quoted(user));
-    }
-    if let Some(directory) = &exec.directory {
-        sheet.unless("", "directory", quoted(&directory.display().to_string()));
-    }
-    if !exec.environment.is_empty() {
-        let entries = exec.environment.iter().map(|(key, value)| (quoted_key(key), quoted(value)));
-        sheet.table("environment", entries);
-    }
-    if let Some(file) = &exec.environment_file {
-        sheet.unless("", "environment_file", quoted(&file.display().to_string()));
-    }
-    limit(sheet, DEFAULT_TIMEOUT, "start_timeout", exec.start_timeout);
-    limit(sheet, DEFAULT_TIMEOUT, "stop_timeout", exec.stop_timeout);
-    if let Some(check) = &exec.check {
-        sheet.unless("", "check", command(&check.command));
-        sheet.time_unless(DEFAULT_CHECK, "check_interval", check.interval);
-        limit(sheet, DEFAULT_CHECK, "check_timeout", check.timeout);
-    }
-    let limits = [
-        ("open_files", exec.limits.open_files.map(|files| files.to_string())),
-        ("memory", exec.limits.memory.map(|memory| quoted(&format_size(memory)))),
-        ("cpu_percent", exec.limits.cpu_percent.map(|percent| percent.to_string())),
-    ];
-    if !exec.limits.is_none() {
-        sheet.table("limits", limits.into_iter().filter_map(|(key, value)| Some((key, value?))));
-    }
-    if let Some(recover) = &exec.recover {
-        sheet.unless("", "recover", command(recover));
-    }
-    sheet.unless("false", "read_only", exec.read_only.to_string());
-    sheet.unless("false", "only_configures", exec.only_configures.to_string());
-}
-
-/// A time-out, which may also follow from that of all scripts of the type.
-fn limit(sheet: &mut Sheet, default: Duration, key: &str, value: Duration) {
-    let default = sheet.presets.get("script_timeout").cloned().unwrap_or_else(|| time(default));
-    sheet.unless(&default, key, time(value));
 }
 
 fn write_floating_ip(sheet: &mut Sheet, floating: &FloatingIpConfig, settings: &ClusterSettings) {

@@ -1,30 +1,26 @@
 //! Settings of the cluster, networks, servers, heartbeats and pools.
 
 use tasuki_core::{
-    config::{
-        ClusterConfig, ClusterSettings, HeartbeatPath, OnHang, PoolConfig, Role, ServerConfig, TieBreak,
-    },
+    config::{ClusterConfig, HeartbeatPath, PoolConfig, Role, ServerConfig, TieBreak},
     ids::{PoolName, ServerName},
-    timing::Timing,
 };
 
 use super::{
     fence,
     sheet::Sheet,
-    text::{list, quoted, quoted_key, texts, time, word},
+    text::{list, quoted, quoted_key, texts, word},
 };
 use crate::assemble::usual_tie_break;
 use crate::draft::{TieBreakWord, WitnessKind};
 use crate::section::{
-    cluster::{AUTOMATIC, DEFAULT_HEARTBEAT_PORT, DEFAULT_PORT, DEFAULT_STARTUP_WAIT, ON_HANG, derive},
+    cluster,
     network::USES,
     votes::{DEFAULT_DISK_TIMEOUT, TIE_BREAKS},
     witness::{DEFAULT_WITNESS_PORT, WITNESS_KINDS},
 };
 
 pub(super) fn sheets(config: &ClusterConfig) -> Vec<Sheet> {
-    let mut sheets = vec![cluster(&config.settings)];
-    sheets.extend(timing(&config.settings.timing));
+    let mut sheets = cluster::write(&config.settings);
     for (name, network) in &config.settings.networks {
         let mut sheet = Sheet::named("[[network]]", name.as_str());
         sheet.text("subnet", &format!("{}/{}", network.subnet, network.prefix));
@@ -114,48 +110,6 @@ fn witness(name: &ServerName, server: &ServerConfig) -> Option<Sheet> {
         sheet.text("domain", domain);
     }
     Some(sheet)
-}
-
-fn cluster(settings: &ClusterSettings) -> Sheet {
-    let mut sheet = Sheet::named("[cluster]", &settings.name);
-    sheet.optional_text("comment", &settings.comment);
-    match settings.timing.automatic {
-        true => sheet.text("detect", AUTOMATIC),
-        false => sheet.pair("detect", time(settings.timing.detect)),
-    }
-    if let Some(least) = settings.least_detect {
-        sheet.pair("least_detect", time(least));
-    }
-    sheet.time_unless(DEFAULT_STARTUP_WAIT, "startup_wait", settings.startup_wait);
-    sheet.unless(
-        &quoted(word(&ON_HANG, OnHang::default())),
-        "on_hang",
-        quoted(word(&ON_HANG, settings.on_hang)),
-    );
-    sheet.unless(&DEFAULT_PORT.to_string(), "port", settings.port.to_string());
-    sheet.unless(&DEFAULT_HEARTBEAT_PORT.to_string(), "heartbeat_port", settings.heartbeat_port.to_string());
-    sheet
-}
-
-/// Only what differs from what the knob gives.
-fn timing(timing: &Timing) -> Option<Sheet> {
-    let plain = Timing::from_detect(timing.detect);
-    let derived = derive(timing.detect, Some(timing.lease), Some(timing.guard_budget), Some(timing.watchdog));
-    let mut sheet = Sheet::new("[cluster.timing]");
-    for (key, value, default) in [
-        ("beat", timing.beat, derived.beat),
-        ("path_late", timing.path_late, derived.path_late),
-        ("path_lost", timing.path_lost, derived.path_lost),
-        ("election_min", timing.election_min, derived.election_min),
-        ("election_max", timing.election_max, derived.election_max),
-        ("lease", timing.lease, plain.lease),
-        ("guard_budget", timing.guard_budget, plain.guard_budget),
-        ("clock_margin", timing.clock_margin, derived.clock_margin),
-        ("watchdog", timing.watchdog, plain.watchdog),
-    ] {
-        sheet.time_unless(default, key, value);
-    }
-    (!sheet.lines.is_empty()).then_some(sheet)
 }
 
 pub(super) fn pool(name: &PoolName, pool: &PoolConfig) -> Sheet {
