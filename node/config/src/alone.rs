@@ -4,7 +4,7 @@ use toml::de::{DeTable, DeValue};
 
 use crate::write::text::quoted;
 
-const WHY: &str = "# One server alone, which nobody reaches from outside; `tasuki single open` changes that.";
+const WHY: &str = "# A single server, not reachable from the network; `tasuki single open` changes that.";
 
 /// The same text with the sections and keys that it leaves out: the server, its loopback network, and where the groups
 /// run. What cannot be read stays as it is, for whoever says why.

@@ -24,7 +24,7 @@ pub(crate) type Placed<T> = (T, Span);
 
 /// The name, or words for its absence.
 pub(crate) fn label(name: Option<&Name>) -> &str {
-    name.map_or("(without name)", |name| name.get_ref())
+    name.map_or("(unnamed)", |name| name.get_ref())
 }
 
 /// The whole file.

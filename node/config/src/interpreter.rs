@@ -23,13 +23,13 @@ pub(crate) fn check(script: &Path, finds: impl Fn(&str) -> bool) -> Result<(), W
     let wrong = |found: String, remedy: String| Err(Wrong { found, remedy });
     if begin.starts_with(&[0xff, 0xfe]) || begin.starts_with(&[0xfe, 0xff]) {
         return wrong(
-            format!("{shown} is UTF-16 text, which no shell reads"),
+            format!("{shown} is encoded as UTF-16, which shells cannot read"),
             format!("save {shown} as UTF-8"),
         );
     }
     if begin.starts_with(b"\xef\xbb\xbf#!") {
-        let found = format!("{shown} begins with a byte order mark, and not with `#!`");
-        return wrong(found, format!("save {shown} as UTF-8 without a mark"));
+        let found = format!("{shown} begins with a byte order mark instead of `#!`");
+        return wrong(found, format!("save {shown} as UTF-8 without a byte order mark"));
     }
     let Some(line) = begin.strip_prefix(b"#!").and_then(|rest| rest.split(|byte| *byte == b'\n').next())
     else {
@@ -37,7 +37,7 @@ pub(crate) fn check(script: &Path, finds: impl Fn(&str) -> bool) -> Result<(), W
     };
     let line = String::from_utf8_lossy(line);
     if line.ends_with('\r') {
-        let found = format!("{shown} has the line ends of Windows, which are part of its interpreter's name");
+        let found = format!("{shown} has Windows line endings, which corrupt the name of its interpreter");
         return wrong(found, format!("sed -i 's/\\r$//' {shown}"));
     }
     let mut words = line.split_whitespace();
@@ -47,13 +47,11 @@ pub(crate) fn check(script: &Path, finds: impl Fn(&str) -> bool) -> Result<(), W
     }
     let remedy = format!("install it, or correct the first line of {shown}");
     if !Path::new(program).exists() {
-        return wrong(format!("{shown} is read by {program}, which is not here"), remedy);
+        return wrong(format!("{shown} needs the interpreter {program}, which is not installed"), remedy);
     }
     let through_env = words.next().filter(|word| program.ends_with("/env") && !word.starts_with('-'));
     match through_env.filter(|word| !word.contains(['=', '/']) && !finds(word)) {
-        Some(word) => {
-            wrong(format!("{shown} is read by {word}, and no program of that name is in PATH"), remedy)
-        }
+        Some(word) => wrong(format!("{shown} needs the interpreter {word}, which is not in PATH"), remedy),
         None => Ok(()),
     }
 }
@@ -92,10 +90,13 @@ mod tests {
     #[test]
     fn what_it_cannot_start_is_named() {
         let wrong: [(&[u8], &str); 5] = [
-            (b"#!/bin/sh\r\nexit 0\r\n", "has the line ends of Windows"),
-            (b"#!/opt/none/bin/perl -w\n", "is read by /opt/none/bin/perl, which is not here"),
-            (b"#!/usr/bin/env ruby\n", "is read by ruby, and no program of that name is in PATH"),
-            (b"\xff\xfe#\0!\0", "is UTF-16 text"),
+            (b"#!/bin/sh\r\nexit 0\r\n", "has Windows line endings"),
+            (
+                b"#!/opt/none/bin/perl -w\n",
+                "needs the interpreter /opt/none/bin/perl, which is not installed",
+            ),
+            (b"#!/usr/bin/env ruby\n", "needs the interpreter ruby, which is not in PATH"),
+            (b"\xff\xfe#\0!\0", "is encoded as UTF-16"),
             (b"\xef\xbb\xbf#!/bin/sh\n", "begins with a byte order mark"),
         ];
         for (content, part) in wrong {

@@ -131,11 +131,11 @@ fn load_as(path: &Path, means: impl FnOnce(String) -> String) -> Result<Loaded, 
         Ok(meta) if meta.len() > LARGEST_FILE => {
             return refuse(
                 format!("{} bytes", meta.len()),
-                "name the cluster's configuration file (TOML, below 4 MiB)",
+                "give the path of the cluster's configuration file (TOML, at most 4 MiB)",
             );
         }
         Ok(meta) if meta.is_dir() => {
-            return refuse("a folder".to_owned(), "name the configuration file itself");
+            return refuse("a directory".to_owned(), "give the path of the configuration file itself");
         }
         _ => {}
     }
@@ -143,9 +143,9 @@ fn load_as(path: &Path, means: impl FnOnce(String) -> String) -> Result<Loaded, 
         Ok(Ok(text)) => text,
         Ok(Err(error)) => {
             let at = error.utf8_error().valid_up_to();
-            return refuse(format!("bytes that are not UTF-8, from byte {at} on"), "save the file as UTF-8");
+            return refuse(format!("invalid UTF-8 at byte {at}"), "save the file as UTF-8");
         }
-        Err(error) => return refuse(error.to_string(), "check the path, and who may read the file"),
+        Err(error) => return refuse(error.to_string(), "check the path and the file's permissions"),
     };
     let mut loaded = parse(&means(text), &name)?;
     let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));

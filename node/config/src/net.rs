@@ -64,9 +64,9 @@ pub(crate) fn masked(address: IpAddr, prefix: u8) -> IpAddr {
 pub(crate) fn parse_address(text: &str) -> Result<IpAddr, String> {
     if let Ok(address) = text.parse::<IpAddr>() {
         return if address.is_unspecified() {
-            Err("this means \"any address\"; write a particular one".to_owned())
+            Err("this is the wildcard address; use a host address".to_owned())
         } else if address.is_multicast() {
-            Err("this is a multicast address; write one that a single machine can have".to_owned())
+            Err("this is a multicast address; use a host address".to_owned())
         } else {
             // One spelling for each address, so that duplicates are found.
             Ok(address.to_canonical())
@@ -76,12 +76,12 @@ pub(crate) fn parse_address(text: &str) -> Result<IpAddr, String> {
         return Err(hint);
     }
     if let Ok(with_port) = text.parse::<SocketAddr>() {
-        return Err(format!("leave the port out: \"{}\"", with_port.ip()));
+        return Err(format!("omit the port: \"{}\"", with_port.ip()));
     }
     let parts: Vec<&str> = text.split('.').collect();
     let digits = |part: &&str| !part.is_empty() && part.bytes().all(|b| b.is_ascii_digit());
     Err(if let Some((before, _)) = text.split_once('/') {
-        format!("leave the prefix out: \"{before}\"; it belongs to the network")
+        format!("omit the prefix, which belongs to the network: \"{before}\"")
     } else if parts.iter().all(digits) && parts.len() > 1 {
         let large = parts.iter().find(|part| part.parse::<u8>().is_err());
         let zero = parts.iter().find(|part| part.len() > 1 && part.starts_with('0'));
@@ -91,7 +91,7 @@ pub(crate) fn parse_address(text: &str) -> Result<IpAddr, String> {
             (None, None, count) => format!("it has {count} numbers; an IPv4 address has four"),
         }
     } else {
-        "write the address itself; names are not looked up".to_owned()
+        "use an IP address; host names are not resolved".to_owned()
     })
 }
 
@@ -104,7 +104,7 @@ fn around(text: &str, right: impl Fn(&str) -> bool) -> Option<String> {
     let space = text.contains(char::is_whitespace).then_some("the space");
     let bracket = text.contains(['[', ']']).then_some("the brackets");
     let what: Vec<&str> = bracket.into_iter().chain(space).collect();
-    Some(format!("take {} out: \"{bare}\"", what.join(" and ")))
+    Some(format!("remove {}: \"{bare}\"", what.join(" and ")))
 }
 
 /// Reads `ADDRESS/PREFIX`; the error says what to do about it.
@@ -125,7 +125,7 @@ pub(crate) fn parse_subnet(text: &str) -> Result<Subnet, String> {
     }
     let first = masked(address, prefix);
     if first != address {
-        return Err(format!("\"{text}\" names a host; the subnet is \"{first}/{prefix}\""));
+        return Err(format!("\"{text}\" is a host address; the subnet is \"{first}/{prefix}\""));
     }
     Ok(Subnet { address, prefix })
 }
@@ -156,14 +156,14 @@ mod tests {
             ("10.0.0.300", "above 255"),
             ("10.0.0", "has 3 numbers"),
             ("10.0.0.01", "leading zero"),
-            ("10.0.0.1/24", "leave the prefix out"),
-            ("kiki.example", "not looked up"),
-            ("[fd00::1]", "take the brackets out: \"fd00::1\""),
-            ("10.1.0.85 ", "take the space out: \"10.1.0.85\""),
-            ("\u{a0}[fd00::1]", "take the brackets and the space out: \"fd00::1\""),
-            ("[fd00::1]:29001", "leave the port out: \"fd00::1\""),
-            ("10.1.0.85:29001", "leave the port out: \"10.1.0.85\""),
-            ("0.0.0.0", "any address"),
+            ("10.0.0.1/24", "omit the prefix"),
+            ("kiki.example", "not resolved"),
+            ("[fd00::1]", "remove the brackets: \"fd00::1\""),
+            ("10.1.0.85 ", "remove the space: \"10.1.0.85\""),
+            ("\u{a0}[fd00::1]", "remove the brackets and the space: \"fd00::1\""),
+            ("[fd00::1]:29001", "omit the port: \"fd00::1\""),
+            ("10.1.0.85:29001", "omit the port: \"10.1.0.85\""),
+            ("0.0.0.0", "wildcard"),
             ("224.0.0.1", "multicast"),
         ] {
             let error = parse_address(text).unwrap_err();
@@ -180,8 +180,8 @@ mod tests {
             ("10.1.0.0/x", "from 1 to 32"),
             ("10.1.0.5/24", "10.1.0.0/24"),
             ("10.1.0.300/24", "above 255"),
-            ("10.1.0.0/24 ", "take the space out: \"10.1.0.0/24\""),
-            ("[fd00::]/64", "take the brackets out: \"fd00::/64\""),
+            ("10.1.0.0/24 ", "remove the space: \"10.1.0.0/24\""),
+            ("[fd00::]/64", "remove the brackets: \"fd00::/64\""),
         ] {
             let error = parse_subnet(text).unwrap_err();
             assert!(error.contains(hint), "{text}: {error}");

@@ -340,7 +340,7 @@ impl ConfigErrors {
         match self.problems.len() {
             1 => out + "1 error",
             count if count > MOST_SHOWN => {
-                out + &format!("{count} errors, of which these are the first {MOST_SHOWN}")
+                out + &format!("{count} errors; only the first {MOST_SHOWN} are shown")
             }
             count => out + &format!("{count} errors"),
         }

@@ -86,7 +86,7 @@ impl<'a> Section<'a> {
                 .problem(Code::UnknownKey, &key.span(), format!("unknown {noun} `{word}` in {}", self.what))
                 .found(format!("`{word}`"))
                 .expected(one_of(asked.iter().map(String::as_str)))
-                .remedy(did_you_mean(near, "take it out: nothing would read it"));
+                .remedy(did_you_mean(near, "remove it"));
             self.reading.add(problem);
         }
         for (_, problem) in missing {
@@ -174,7 +174,7 @@ impl<'a> Section<'a> {
                 .problem(Code::WrongType, &value.span(), message)
                 .found(describe(value.get_ref()))
                 .expected(&expected)
-                .remedy(format!("write `{header}`, with two brackets, before each one"));
+                .remedy(format!("start each one with `{header}`, in double brackets"));
             self.reading.add(problem);
             return Vec::new();
         };
@@ -184,7 +184,7 @@ impl<'a> Section<'a> {
                 .problem(Code::Missing, &value.span(), format!("{} has no `{key}`", self.what))
                 .found("an empty list")
                 .expected(&expected)
-                .remedy(format!("write at least one `{header}`"));
+                .remedy(format!("add at least one `{header}`"));
             self.reading.add(problem);
         }
         let mut sections = Vec::new();
@@ -207,14 +207,14 @@ impl<'a> Section<'a> {
 
 /// Says clearly that something is planned but not there.
 pub(crate) fn unsupported(reading: &Reading, span: &Span, what: &str, remedy: &str) {
-    let message = format!("not supported by this version yet: {what}");
+    let message = format!("not supported by this version: {what}");
     reading.add(reading.problem(Code::NotSupported, span, message).remedy(remedy));
 }
 
 /// A value as an error text names it.
 pub(crate) fn describe(value: &DeValue<'_>) -> String {
     match value {
-        DeValue::String(text) => format!("the text {text:?}"),
+        DeValue::String(text) => format!("the string {text:?}"),
         DeValue::Integer(number) => format!("the number `{number}`"),
         DeValue::Float(number) => format!("the number `{number}`"),
         DeValue::Boolean(yes) => format!("`{yes}`"),

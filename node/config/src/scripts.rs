@@ -178,11 +178,11 @@ fn find_program(program: &str, base: &Path) -> Result<PathBuf, Wrong> {
         .find(|path| executable(path).is_ok())
         .ok_or_else(|| {
             let remedy = if base.join(program).exists() {
-                format!("write \"./{program}\" for the file beside the configuration")
+                format!("write \"./{program}\" for the file next to the configuration")
             } else {
-                "install it, or write the path of the file".to_owned()
+                "install it, or give its path".to_owned()
             };
-            Wrong { found: format!("no program called `{program}` in PATH"), remedy }
+            Wrong { found: format!("no program `{program}` in PATH"), remedy }
         })
 }
 
@@ -204,13 +204,12 @@ fn executable(path: &Path) -> Result<(), Wrong> {
     let shown = path.display();
     let meta = path.metadata().map_err(|error| Wrong {
         found: format!("{shown}: {error}"),
-        remedy:
-            "put the script there, or correct the path; relative paths start at the configuration file's \
-                 folder"
-                .to_owned(),
+        remedy: "create the script, or correct the path; a relative path starts at the configuration \
+             file's directory"
+            .to_owned(),
     })?;
     if !meta.is_file() {
-        let remedy = "name the script itself".to_owned();
+        let remedy = "give the path of the script itself".to_owned();
         return Err(Wrong { found: format!("{shown} is not a file"), remedy });
     }
     if meta.permissions().mode() & 0o111 == 0 {

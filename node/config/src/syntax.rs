@@ -74,9 +74,9 @@ fn twice(span: &Span, list: Option<&str>) -> Slip {
     let (message, remedy) = match list {
         Some(name) => (
             format!("a second section [{name}]"),
-            format!("use `[[{name}]]`, with two brackets, for each of them"),
+            format!("use `[[{name}]]`, in double brackets, for each of them"),
         ),
-        None => ("this key or section is here twice".to_owned(), "take one of the two out".to_owned()),
+        None => ("duplicate key or section".to_owned(), "remove one of the two".to_owned()),
     };
     Slip { span: span.clone(), message, found: None, remedy }
 }
@@ -86,9 +86,11 @@ fn slip(reading: &Reading, span: &Span, parser: &str) -> Slip {
     let at = span.start.saturating_sub(start).min(line.len());
     character(start, line).or_else(|| value(start, line, at)).unwrap_or_else(|| Slip {
         span: span.clone(),
-        message: format!("this is not TOML: {parser}"),
+        message: format!("invalid TOML: {parser}"),
         found: None,
-        remedy: "correct this line: text needs quotes, lists need brackets, one key a line".to_owned(),
+        remedy:
+            "correct this line: strings need quotes, lists need brackets, and each key needs its own line"
+                .to_owned(),
     })
 }
 
@@ -103,12 +105,12 @@ fn character(start: usize, line: &str) -> Option<Slip> {
     };
     Some(Slip {
         span: start + at..start + at + found.len_utf8(),
-        message: format!("there is {name}{shown} in this line"),
+        message: format!("this line contains {name}{shown}"),
         found: Some(format!("U+{:04X}", u32::from(found))),
         remedy: match instead {
             Some(' ') => "type a plain space instead".to_owned(),
             Some(plain) => format!("type {plain} instead"),
-            None => "delete it, or type the line anew".to_owned(),
+            None => "delete it, or retype the line".to_owned(),
         },
     })
 }
@@ -162,10 +164,11 @@ fn value(start: usize, line: &str, at: usize) -> Option<Slip> {
     if text.is_empty() {
         let rest = line[from..].trim_start();
         let empty = line[..from].ends_with('=') && (rest.is_empty() || rest.starts_with('#'));
-        return slip(format!("`{key}` has no value"), "write one after the `=`".to_owned()).filter(|_| empty);
+        return slip(format!("`{key}` has no value"), "add a value after the `=`".to_owned())
+            .filter(|_| empty);
     }
     if let Some(truth) = truth(text) {
-        return slip(format!("`{text}` is no value in TOML"), format!("write {truth}"));
+        return slip(format!("`{text}` is not a valid TOML value"), format!("write {truth}"));
     }
     let number = text.bytes().all(|b| b.is_ascii_digit() || b"+-_".contains(&b));
     let bare = !number && !text.contains(['"', '\'']) && !text.contains(" = ");

@@ -26,10 +26,10 @@ impl DurationError {
     pub(crate) fn remedy(&self, text: &str) -> String {
         match self {
             Self::NoUnit => format!("add the unit: \"{text}s\" or \"{text}ms\""),
-            Self::UnknownUnit(unit) => format!("`{unit}` is no unit here; use ms, s, m, h, d or w"),
+            Self::UnknownUnit(unit) => format!("`{unit}` is not a valid unit; use ms, s, m, h, d or w"),
             Self::NoNumber => "write a number and its unit, such as \"500ms\"".to_owned(),
             Self::TooFine => "use whole milliseconds".to_owned(),
-            Self::TooLong => "use 30 days (720h) at most".to_owned(),
+            Self::TooLong => "use at most 30 days (720h)".to_owned(),
         }
     }
 }
@@ -110,10 +110,10 @@ impl SizeError {
         match self {
             Self::NoUnit => format!("add the unit: \"{text} GiB\" or \"{text} MiB\""),
             Self::UnknownUnit(unit) => {
-                format!("`{unit}` is no unit here; use B, KiB, MiB, GiB, TiB, or MB, GB, TB")
+                format!("`{unit}` is not a valid unit; use B, KiB, MiB, GiB, TiB, or MB, GB, TB")
             }
             Self::NoNumber => "write a whole number and its unit, such as \"500 MiB\"".to_owned(),
-            Self::TooLarge => "use 1024 TiB at most".to_owned(),
+            Self::TooLarge => "use at most 1024 TiB".to_owned(),
         }
     }
 }

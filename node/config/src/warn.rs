@@ -25,12 +25,13 @@ pub(crate) fn warnings(reading: &Reading, draft: &Draft) -> Vec<Problem> {
     if let [only] = &lans[..]
         && draft.servers.len() > 1
     {
-        let message = "there is only one heartbeat path: one broken cable or switch looks like lost servers";
+        let message =
+            "there is only one heartbeat path: a failed cable or switch cannot be told from a failed server";
         warnings.push(
             reading
                 .problem(Code::OneHeartbeatPath, &only.span, message)
                 .found("one heartbeat path")
-                .expected("two or more, over separate cards and switches")
+                .expected("two or more, over separate network cards and switches")
                 .remedy("add a [[heartbeat]] on a second network"),
         );
     }
@@ -60,7 +61,7 @@ fn no_interconnect(reading: &Reading, draft: &Draft) -> Option<Problem> {
                 "no network is an interconnect: traffic between the servers may use the public network",
             )
             .found("no network with use = \"interconnect\"")
-            .expected("a private network that the servers have to themselves")
+            .expected("a private network dedicated to the servers")
             .remedy("add a [[network]] with use = \"interconnect\", and a [[heartbeat]] on it")
     })
 }
@@ -71,7 +72,7 @@ fn bound_to_servers(reading: &Reading, draft: &Draft) -> Vec<Problem> {
         reading
             .problem(Code::BoundToServer, &place.span(), message)
             .found(found)
-            .expected("settings that hold on every server of its pools")
+            .expected("settings that apply to every server of its pools")
             .remedy(remedy)
     };
     let mut warnings = Vec::new();
@@ -80,22 +81,22 @@ fn bound_to_servers(reading: &Reading, draft: &Draft) -> Vec<Problem> {
         let Some((server, _)) = floating.per_server.first() else { continue };
         let name = label(resource.name.as_ref());
         let message = format!(
-            "{name} has an address of its own on `{}`, but its servers come from pool `{}` and may change",
+            "{name} has a server-specific address on `{}`, but its servers come from pool `{}` and may change",
             server.get_ref(),
             pools[0].get_ref()
         );
-        let remedy = "use one address on all servers, or take `server_pools` out";
+        let remedy = "use one address on all servers, or remove `server_pools`";
         warnings.push(warning(server, message, "`per_server` with `server_pools`", remedy));
     }
     for definition in draft.definitions.iter().filter(|one| !one.server_pools.is_empty()) {
         let Some(server) = definition.hosting_members.first() else { continue };
         let name = label(definition.resource.name.as_ref());
         let message = format!(
-            "{name} prefers `{}`, but runs only where pool `{}` has servers",
+            "{name} prefers `{}`, but runs only on the servers of pool `{}`",
             server.get_ref(),
             definition.server_pools[0].get_ref()
         );
-        let remedy = "take one of the two out, or give the pool these servers";
+        let remedy = "remove one of the two, or add these servers to the pool";
         warnings.push(warning(server, message, "`hosting_members` with `server_pools`", remedy));
     }
     warnings
@@ -112,19 +113,19 @@ fn voters(reading: &Reading, draft: &Draft, last: &Span) -> Option<Problem> {
                 .problem(
                     Code::EvenVoters,
                     last,
-                    "one server and a voting witness: when EITHER of them is lost, everything stops",
+                    "one server and a voting witness: if EITHER fails, quorum is lost and all groups stop",
                 )
                 .found("one server, one voting witness")
                 .expected("one server alone, or two servers with one witness")
-                .remedy("take the witness out, or add a second server"),
+                .remedy("remove the witness, or add a second server"),
         ),
         2 => Some(
             reading
                 .problem(
                     Code::NoTieBreak,
                     last,
-                    "two servers without a tie-break: when one of them is lost, the pair STOPS RATHER THAN \
-                     GUESSES, and no group runs until both are back",
+                    "two servers without a tie-break: if either fails, the other loses quorum and \
+                     STOPS ALL GROUPS until both are back",
                 )
                 .found("two servers, no tie-break")
                 .expected("a tie-break, or a third voter")
@@ -135,11 +136,11 @@ fn voters(reading: &Reading, draft: &Draft, last: &Span) -> Option<Problem> {
                 .problem(
                     Code::EvenVoters,
                     last,
-                    "an even number of voters survives no more losses than one less",
+                    "an even number of voters tolerates no more failures than one voter fewer",
                 )
                 .found(found_four(draft))
                 .expected("an odd number of voters")
-                .remedy("add a fifth server, or keep the fourth only for the groups that it runs"),
+                .remedy("add a fifth server, or keep the fourth only for its capacity"),
         ),
         _ => None,
     }
@@ -148,9 +149,9 @@ fn voters(reading: &Reading, draft: &Draft, last: &Span) -> Option<Problem> {
 fn found_four(draft: &Draft) -> String {
     let servers = draft.servers.len();
     match draft.votes() - servers {
-        0 => format!("{servers} servers: one may be lost, as with 3"),
-        1 => format!("{servers} servers and a voting witness: one may be lost, as with 3"),
-        more => format!("{servers} servers and {more} voting witnesses: one may be lost, as with 3"),
+        0 => format!("{servers} servers: one may fail, as with 3"),
+        1 => format!("{servers} servers and a voting witness: one may fail, as with 3"),
+        more => format!("{servers} servers and {more} voting witnesses: one may fail, as with 3"),
     }
 }
 
@@ -172,15 +173,15 @@ pub fn host_warnings(config: &ClusterConfig, watchdog: &Path) -> Vec<Problem> {
     let cost = timing.watchdog_cost();
     if !cost.is_zero() {
         let message = format!(
-            "a watchdog of {} makes the takeover of a lost server wait {} longer",
+            "a watchdog timeout of {} delays the failover from a failed server by {}",
             format_duration(timing.watchdog),
             format_duration(cost)
         );
         warnings.push(
             Problem::nowhere(Code::SlowWatchdog, "", message)
-                .found(format!("a takeover after {}", format_duration(timing.takeover_wait())))
-                .expected(format!("a time-out of at most {}", format_duration(timing.watchdog - cost)))
-                .remedy("use a faster watchdog or a larger `detect`, or accept the wait"),
+                .found(format!("a failover after {}", format_duration(timing.takeover_wait())))
+                .expected(format!("a timeout of at most {}", format_duration(timing.watchdog - cost)))
+                .remedy("use a shorter watchdog timeout or a larger `detect`, or accept the delay"),
         );
     }
     warnings

@@ -205,7 +205,7 @@ fn a_program_without_a_slash_is_looked_for_in_path() {
     let base = tempfile::tempdir().unwrap();
     assert_eq!(with("sleep 10").check_scripts(base.path()), Ok(()));
     let errors = with("no-such-program-here 10").check_scripts(base.path()).unwrap_err();
-    assert!(errors.to_string().contains("no program called `no-such-program-here`"), "{errors}");
+    assert!(errors.to_string().contains("no program `no-such-program-here`"), "{errors}");
     write(&base.path().join("beside.sh"), "#!/bin/sh\n", 0o755);
     let errors = with("beside.sh").check_scripts(base.path()).unwrap_err();
     assert!(errors.to_string().contains("\"./beside.sh\""), "{errors}");
@@ -254,7 +254,7 @@ fn thousands_of_mistakes_are_counted_rather_than_shown() {
         let shown = errors.to_string();
         println!("{count} mistakes were found in {:?}", began.elapsed());
         assert_eq!(errors.problems().len(), count);
-        assert!(shown.ends_with(&format!("{count} errors, of which these are the first 20")), "{shown}");
+        assert!(shown.ends_with(&format!("{count} errors; only the first 20 are shown")), "{shown}");
         assert!(shown.lines().count() < 300, "{shown}");
     }
 }

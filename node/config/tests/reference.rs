@@ -1,7 +1,7 @@
-//! `docs/configuration.md`, the reference of every key: the tables of the sections (the heads of
-//! `src/section/*.rs`) and of the types that are tables (`tasuki_core::types`).
+//! Generates `docs/configuration.md` from the head comments of `src/section/*.rs` and from the key tables of
+//! `[cluster]`, `exec`, resource types and probes.
 //!
-//! `UPDATE=1 cargo test -p tasuki-config --test reference` writes it anew.
+//! `UPDATE=1 cargo test -p tasuki-config --test files reference` regenerates it.
 #![allow(clippy::unwrap_used)]
 
 use std::{env, fmt::Write as _, fs, path::Path};
@@ -13,21 +13,84 @@ use tasuki_config::{
 };
 use tasuki_core::{
     config::Value,
-    types::{AttributeKind, BuiltIn, ResourceType, TYPES, find},
+    types::{AttributeKind, BuiltIn, Preset, ResourceType, TYPES, find},
 };
 use tasuki_looks::{LOOKS, Look};
 
-const BEGINNING: &str = "# The configuration, key by key
+const BEGINNING: &str = r#"# Configuration reference
 
-Written from the program's own tables. How the parts work together is in [resources.md](resources.md) and
-[mirror.md](mirror.md); a wrong key or value is reported with its place and a remedy by `tasuki config check`.
+This page lists every key of the configuration file, and is generated from the source code.
+[resources.md](resources.md) and [mirror.md](mirror.md) explain how the parts work together.
 
-The file is TOML. Times are written with their unit (`\"500ms\"`, `\"1s\"`, `\"2m\"`), and so are sizes
-(`\"4 GiB\"`, `\"500 MB\"`).
+The file is TOML. Durations and sizes need a unit: `"500ms"`, `"1s"`, `"2m"`; `"4 GiB"`, `"500 MB"`.
+`tasuki config check FILE` reports every error with its location and a remedy. `tasuki config build` fills in the file
+step by step in a browser, without a cluster; the web manager of a running cluster has the same pages
+([web.md](web.md#build-the-configuration)).
 
-`tasuki config build` opens a folder in a browser and fills in the file step by step, without a cluster; with one, the
-web manager has the same pages ([web.md](web.md#build-the-configuration)).
-";
+## Example
+
+A web server with a floating IP address and a health check, on three servers:
+
+```toml
+[cluster]
+name = "shop"
+
+[[network]]
+name = "public"
+subnet = "10.1.0.0/24"
+use = "public"
+
+[[network]]
+name = "interconnect"
+subnet = "192.168.0.0/24"
+use = "interconnect"
+
+[[server]]
+name = "kiki"
+addresses = { public = "10.1.0.85", interconnect = "192.168.0.1" }
+
+[[server]]
+name = "lala"
+addresses = { public = "10.1.0.86", interconnect = "192.168.0.2" }
+
+[[server]]
+name = "momo"
+addresses = { public = "10.1.0.87", interconnect = "192.168.0.3" }
+
+[[heartbeat]]
+kind = "lan"
+network = "interconnect"
+
+[[heartbeat]]
+kind = "lan"
+network = "public"
+
+[[group]]
+name = "web"
+servers = ["kiki", "lala", "momo"]
+
+[[group.resource]]
+name = "web-ip"
+type = "floating_ip"
+address = "10.1.0.88"
+
+[[group.resource]]
+name = "nginx"
+type = "exec"
+start = "/usr/sbin/nginx -g 'daemon off;'"
+wait = false
+
+[[monitor]]
+name = "web-check"
+type = "http"
+url = "http://10.1.0.88/"
+target = "nginx"
+timing = "while_active"
+interval = "10s"
+start_delay = "5s"
+recovery = { target = "web", restarts = 1 }
+```
+"#;
 
 /// The sections in the order of the page: what comes first in a file comes first here.
 const SECTIONS: [&str; 21] = [
@@ -56,8 +119,8 @@ const SECTIONS: [&str; 21] = [
 
 /// The name of a module in the text of another one, and what the page calls it.
 const LINKS: [(&str, &str); 3] = [
-    ("`policies`", "[What follows a failure](#what-follows-a-failure)"),
-    ("`dependencies`", "[start_dependencies](#start_dependencies-and-stop_dependencies)"),
+    ("`policies`", "[Failure handling](#failure-handling)"),
+    ("`dependencies`", "[dependencies](#start_dependencies-and-stop_dependencies)"),
     ("the keys of `resource`", "the keys of a `[[group.resource]]`"),
 ];
 
@@ -89,7 +152,7 @@ fn section(name: &str) -> Part {
         _ => return part(&text),
     };
     let row = |Field { key, about, default, needed, .. }: &Field| {
-        let absent = if *needed { "needed" } else { "none" };
+        let absent = if *needed { "required" } else { "none" };
         let default = if default.is_empty() { absent } else { default };
         format!("| `{key}` | {} | {default} |\n", about.trim_end_matches('.'))
     };
@@ -101,9 +164,9 @@ fn table(of: &ResourceType) -> Part {
     let only = if of.facts.only_in_groups { " Only in a group." } else { "" };
     let mut text = format!("`type = \"{}\"`: {}.{only}\n\n", of.name, of.doc);
     if of.is_address() {
-        text.push_str("Besides the keys of a [floating_ip](#type--floating_ip):\n\n");
+        text.push_str("It has the keys of a [floating_ip](#type--floating_ip), and these:\n\n");
     } else if of.tells_programs() {
-        text.push_str("Besides the keys of [a program](#a-program-or-a-pair-of-scripts):\n\n");
+        text.push_str("It has the keys of [a program](#a-program-or-a-pair-of-scripts), and these:\n\n");
     }
     text.push_str("| key | meaning | default |\n|---|---|---|\n");
     for row in of.attributes {
@@ -113,7 +176,7 @@ fn table(of: &ResourceType) -> Part {
         of.attributes.iter().filter(|row| row.per_server).map(|row| format!("`{}`", row.name)).collect();
     if !own.is_empty() {
         let own = own.join(", ");
-        writeln!(text, "| `per_server` | another {own} on single servers: `{{ SERVER = {{ … }} }}` | none |")
+        writeln!(text, "| `per_server` | Per-server overrides of {own}: `{{ SERVER = {{ … }} }}` | none |")
             .unwrap();
     }
     part(text.trim_end())
@@ -136,15 +199,16 @@ fn meaning(row: &BuiltIn) -> String {
             words.iter().map(|word| format!("`{word}`")).collect::<Vec<_>>().join(", ")
         }
         AttributeKind::Value(_) if row.range.is_none() => return doc.to_owned(),
+        AttributeKind::Value(_) if matches!(row.default, Preset::Seconds(_)) => return doc.to_owned(),
         AttributeKind::Names(_) => "a list".to_owned(),
         kind => kind.expected(),
     };
-    format!("{doc}: {values}")
+    format!("{doc} ({values})")
 }
 
 fn default(row: &BuiltIn) -> String {
     match row.default.value() {
-        None if row.required => "needed".to_owned(),
+        None if row.required => "required".to_owned(),
         None => "none".to_owned(),
         Some(Value::Duration(millis)) if millis % 60_000 == 0 => format!("`{}m`", millis / 60_000),
         Some(Value::Duration(millis)) => format!("`{}s`", millis / 1000),
@@ -175,8 +239,15 @@ fn the_page_is_what_the_tables_say() {
     }
     assert!(
         fs::read_to_string(&file).unwrap_or_default() == page,
-        "UPDATE=1 writes docs/configuration.md anew"
+        "UPDATE=1 regenerates docs/configuration.md"
     );
+}
+
+#[test]
+fn the_example_is_valid_and_has_no_warnings() {
+    let example = BEGINNING.split("```").nth(1).unwrap().trim_start_matches("toml");
+    let loaded = parse(example, "example.toml").unwrap_or_else(|errors| panic!("{errors}"));
+    assert_eq!(loaded.warnings, []);
 }
 
 /// One of each, with a key that nothing is called like: the answer lists the keys that there are.
@@ -194,7 +265,7 @@ fn every_key_that_is_read_has_its_row() {
         let mut titles = vec![format!("`{header}`")];
         if header.contains("resource") {
             let kind = if name == "alone" { "exec" } else { name };
-            titles.extend([format!("`type = \"{kind}\"`"), "What follows a failure".to_owned()]);
+            titles.extend([format!("`type = \"{kind}\"`"), "Failure handling".to_owned()]);
             titles.push("`[[group.resource]]`".to_owned());
             if find(kind).is_some_and(ResourceType::is_address) {
                 titles.push("`type = \"floating_ip\"`".to_owned());

@@ -135,9 +135,9 @@ fn parameters_are_read_one_by_one_too() {
 #[test]
 fn agents_and_action_scripts_that_are_none_are_refused_with_what_to_write() {
     for (resource, parts) in [
-        ("type = \"ocf\"", ["does not say which agent", "ocf:PROVIDER:AGENT"]),
-        ("type = \"ocf:heartbeat\"", ["names no agent", "ocf:heartbeat:IPaddr2"]),
-        ("type = \"ocf:../x:y\"", ["names no agent", "ocf:PROVIDER:AGENT"]),
+        ("type = \"ocf\"", ["does not name its OCF agent", "ocf:PROVIDER:AGENT"]),
+        ("type = \"ocf:heartbeat\"", ["invalid OCF agent name", "ocf:heartbeat:IPaddr2"]),
+        ("type = \"ocf:../x:y\"", ["invalid OCF agent name", "ocf:PROVIDER:AGENT"]),
         ("type = \"ocf:a:b\"\nparameters = \"x\"", ["wrong type", "{ NAME = VALUE"]),
         ("type = \"ocf:a:b\"\nparameters = { ip = [1] }", ["`ip` in `parameters`", "text in quotes"]),
         ("type = \"ocf:a:b\"\nparameters = { \"a b\" = 1 }", ["`a b`", "letters, digits"]),
@@ -179,7 +179,7 @@ fn agents_have_the_rank_of_what_they_run() {
     let ip = "name = \"ip\"\ntype = \"ocf:heartbeat:IPaddr2\"\n";
     parse(&with(&format!("{ip}{more}")), "web.toml").unwrap_or_else(|errors| panic!("{errors}"));
     let circle = with(&format!("{ip}depends_on = [\"app\"]\n{more}depends_on = [\"ip\"]"));
-    assert!(parse(&circle, "web.toml").unwrap_err().to_string().contains("wait"));
+    assert!(parse(&circle, "web.toml").unwrap_err().to_string().contains("dependency cycle"));
     let last = with(&format!("{ip}depends_on = [\"app\"]\n{more}"));
     parse(&last, "web.toml").unwrap_or_else(|errors| panic!("an address may come last: {errors}"));
 }

@@ -74,18 +74,15 @@ fn claim(
     }
     let (message, remedy) = match (first.resource, resource) {
         (None, Some(_)) => (
-            format!("{label} is an address that {} has for itself", first.label),
-            "choose a free address of the network: a floating address belongs to no server",
+            format!("{label} uses the static address of {}", first.label),
+            "choose an unused address in the network: a floating address must not be a server's own",
         ),
-        _ => (
-            format!("{label} has the same address as {}", first.label),
-            "give one of the two another address",
-        ),
+        _ => (format!("{label} has the same address as {}", first.label), "change one of the two addresses"),
     };
     let problem = reading
         .problem(Code::DuplicateAddress, &address.span(), message)
         .found(format!("`{ip}`, first used{}", reading.source.in_line(&first.span)))
-        .expected("an address that nothing else has")
+        .expected("a unique address")
         .remedy(remedy);
     reading.add(problem);
 }
@@ -95,14 +92,14 @@ fn inside(reading: &Reading, address: &Spanned<IpAddr>, subnet: Subnet, network:
     let message = if !subnet.contains(ip) {
         format!("this address is outside network {network}")
     } else if subnet.is_reserved(ip) {
-        format!("this address means network {network} as a whole; no machine can have it")
+        format!("this is the network or broadcast address of network {network}")
     } else {
         return;
     };
     let problem = reading
         .problem(Code::OutsideNetwork, &address.span(), message)
         .found(format!("`{ip}`"))
-        .expected(format!("an address of a machine in {subnet}"))
+        .expected(format!("a host address in {subnet}"))
         .remedy("correct the address, or the subnet of the network");
     reading.add(problem);
 }
@@ -152,7 +149,7 @@ fn same_family(reading: &Reading, floating: &FloatingIpDraft, address: &Spanned<
         .problem(Code::BadAddress, &address.span(), "IPv4 and IPv6 are mixed in one floating address")
         .found(format!("`{}` beside `{}`", address.get_ref(), main.get_ref()))
         .expected("addresses of one family")
-        .remedy("make two resources, one for each family");
+        .remedy("use one resource for each address family");
     reading.add(problem);
     false
 }

@@ -77,15 +77,15 @@ fn report(reading: &Reading, nodes: &BTreeMap<&str, Node<'_>>, cycle: &[&str], p
     });
     let remedy = match by_default {
         Some(name) => format!(
-            "`{name}` waits for the floating addresses by default: give it a `depends_on` of its own, or take \
-             one of the others out"
+            "`{name}` depends on the floating addresses by default: give it an explicit `depends_on`, \
+             or remove one of the other dependencies"
         ),
-        None => "take one of these dependencies out".to_owned(),
+        None => "remove one of these dependencies".to_owned(),
     };
     let problem = reading
-        .problem(Code::DependencyCycle, &place.span(), "these resources wait for each other")
+        .problem(Code::DependencyCycle, &place.span(), "these resources form a dependency cycle")
         .found(shown.join(" after "))
-        .expected("an order in which they can start")
+        .expected("dependencies without a cycle")
         .remedy(remedy);
     reading.add(problem);
 }

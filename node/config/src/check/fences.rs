@@ -59,7 +59,7 @@ fn levels(reading: &Reading, server: &ServerDraft) {
             .problem(Code::BadFence, &span, format!("a level of `fence` of server {name} has no device"))
             .found("an empty list")
             .expected("at least one fencing device in each level")
-            .remedy("take the empty level out, or name a device in it");
+            .remedy("remove the empty level, or add a device to it");
         reading.add(problem);
     }
     for level in &server.fencing {
@@ -74,7 +74,7 @@ fn levels(reading: &Reading, server: &ServerDraft) {
             )
             .found(format!("`{word}` twice in one level"))
             .expected("each device once in a level")
-            .remedy("take one out; `retries` of the device has it tried again");
+            .remedy("remove one; to retry a device, set its `retries`");
         reading.add(problem);
     }
 }
@@ -107,10 +107,12 @@ fn tie_break(reading: &Reading, draft: &Draft) {
             .problem(
                 Code::FenceNoTieBreak,
                 &place,
-                format!("a fence breaks the tie, but nothing proves that server {name} is off"),
+                format!(
+                    "fencing is the tie-break, but no device can confirm that server {name} is powered off"
+                ),
             )
             .found(found)
-            .expected("an agent or a script that switches it off, for each of the two servers")
+            .expected("an agent or script that powers the server off, for each of the two servers")
             .remedy(format!(
                 "add a [[fence]] of kind \"agent\" or \"script\", and `fence = \"…\"` to server {name}"
             ));
@@ -141,12 +143,10 @@ pub(crate) fn idle(reading: &Reading, draft: &Draft) -> Vec<Problem> {
         .map(|name| {
             let word = name.get_ref();
             reading
-                .problem(Code::IdleFence, &name.span(), format!("fencing device {word} fences nobody"))
-                .found(format!("`{word}` at no server"))
-                .expected("a server that it fences")
-                .remedy(format!(
-                    "add fence = \"{word}\" to the servers that it can switch off, or take it out"
-                ))
+                .problem(Code::IdleFence, &name.span(), format!("fencing device {word} is not used"))
+                .found(format!("no server with `{word}` in its `fence`"))
+                .expected("a server that uses it")
+                .remedy(format!("add fence = \"{word}\" to the servers that it can power off, or remove it"))
         })
         .collect()
 }

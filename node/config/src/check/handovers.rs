@@ -15,15 +15,14 @@ pub(crate) fn check(reading: &Reading, draft: &Draft) {
         }
         let Some(handover) = hands_over(&exec.config.start) else { continue };
         let message = format!(
-            "`start` of resource {} hands its program to {}, so Tasuki could not stop it: a server that is cut off \
-             would run it on while another one starts it too",
+            "`start` of resource {} runs its program through {}, so Tasuki could not stop it: it \
+             would keep running on an isolated server while another server starts it",
             label(resource.name.as_ref()),
             handover.to
         );
         let by_systemd = match handover.to {
             "systemd" | "the init system" => {
-                "have systemd run it for the cluster, in a resource with `type = \"systemd\"` and `unit = \
-                 \"NAME.service\"`; or "
+                "use a resource with `type = \"systemd\"` and `unit = \"NAME.service\"`; or "
             }
             _ => "",
         };
@@ -32,8 +31,8 @@ pub(crate) fn check(reading: &Reading, draft: &Draft) {
             .found(format!("`{}`", handover.command))
             .expected("the program's own command, in the foreground, with `wait = false`")
             .remedy(format!(
-                "{by_systemd}write the command that the other manager runs (`systemctl cat NAME` shows it as \
-                 ExecStart); or, if this start leaves nothing running, say `only_configures = true`"
+                "{by_systemd}use the command that the service manager runs (ExecStart in `systemctl \
+                 cat NAME`); or, if `start` leaves nothing running, set `only_configures = true`"
             ));
         reading.add(problem);
     }

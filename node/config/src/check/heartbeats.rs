@@ -27,10 +27,10 @@ fn no_network(reading: &Reading, draft: &Draft) {
         .problem(
             Code::NoLanHeartbeat,
             &first.span,
-            "no heartbeat path is a network: no server would ever hold a lease",
+            "there is no network heartbeat path, so no server could get a lease",
         )
-        .found("serial lines and disks, which only say who lives")
-        .expected("a [[heartbeat]] with kind = \"lan\" besides them")
+        .found("only serial and disk paths, which carry neither votes nor leases")
+        .expected("at least one [[heartbeat]] with kind = \"lan\"")
         .remedy("add a [[heartbeat]] with kind = \"lan\" for each network");
     reading.add(problem);
 }
@@ -43,10 +43,10 @@ fn line(reading: &Reading, draft: &Draft, path: &HeartbeatDraft) {
     }
     let span = path.device.as_ref().map_or(path.span.clone(), |device| device.span());
     let problem = reading
-        .problem(Code::SerialLine, &span, "a serial line joins two servers, and no other number of them")
+        .problem(Code::SerialLine, &span, "a serial heartbeat requires exactly two servers")
         .found(format!("{servers} servers"))
         .expected("two servers")
-        .remedy("take this [[heartbeat]] out; with more servers use a further network, or kind = \"disk\"");
+        .remedy("remove this [[heartbeat]]; with more servers, use another network or kind = \"disk\"");
     reading.add(problem);
 }
 
@@ -58,8 +58,8 @@ fn twice(reading: &Reading, draft: &Draft) {
         let problem = reading
             .problem(Code::DuplicateName, &device.span(), format!("two heartbeat paths use {shown}"))
             .found(format!("`{shown}`, and again{}", reading.source.in_line(&first.span())))
-            .expected("a device of its own for each path")
-            .remedy("take one of the two out");
+            .expected("a separate device for each path")
+            .remedy("remove one of the two");
         reading.add(problem);
     }
 }

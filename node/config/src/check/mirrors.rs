@@ -51,16 +51,15 @@ fn copies(reading: &Reading, group: &GroupDraft, name: &str, disk: &MirrorDraft)
         return; // without servers at all: that has been reported
     }
     let found = if servers == 1 { "one server".to_owned() } else { format!("{servers} servers") };
-    let message =
-        format!("mirrored disk {name} cannot have its copies on the servers of group {}", group.label());
+    let message = format!("mirrored disk {name} needs exactly two servers in group {}", group.label());
     let problem = reading
         .problem(Code::MirrorCopies, &disk.span, message)
         .found(found)
-        .expected("two servers: each keeps one copy")
+        .expected("two servers, one for each replica")
         .remedy(if servers == 1 {
             "add a second server to `servers` of the group, or use a disk that is not mirrored"
         } else {
-            "leave two servers in the group: what would differ after a loss is known of two copies only"
+            "keep two servers in the group: only two replicas are supported"
         });
     reading.add(problem);
 }
@@ -111,21 +110,25 @@ fn areas(
 }
 
 fn twice(reading: &Reading, path: &Spanned<PathBuf>, this: &str, first: &Use, server: &Name) {
-    let message = format!("{this} is {} too, on {}", first.what, server.get_ref());
+    let message = format!("{this} is also {} on {}", first.what, server.get_ref());
     let problem = reading
         .problem(Code::MirrorArea, &path.span(), message)
         .found(format!("`{}`, first used{}", path.get_ref().display(), reading.source.in_line(&first.span)))
         .expected("an area that nothing else uses")
-        .remedy("give each its own partition or file; a management area needs 10 MB");
+        .remedy("give each area its own partition or file; a management area needs 10 MB");
     reading.add(problem);
 }
 
 fn on_itself(reading: &Reading, path: &Spanned<PathBuf>, this: &str, mount: &Path) {
     let problem = reading
-        .problem(Code::MirrorArea, &path.span(), format!("{this} would be a file on the disk itself"))
-        .found(format!("`{}`, below its own mount `{}`", path.get_ref().display(), mount.display()))
-        .expected("a place that is there before the disk is mounted")
-        .remedy("choose a path outside the mount");
+        .problem(
+            Code::MirrorArea,
+            &path.span(),
+            format!("{this} would be stored on the mirrored disk itself"),
+        )
+        .found(format!("`{}`, under its own mount point `{}`", path.get_ref().display(), mount.display()))
+        .expected("a path that exists before the disk is mounted")
+        .remedy("choose a path outside the mount point");
     reading.add(problem);
 }
 
@@ -139,12 +142,12 @@ fn per_server(reading: &Reading, draft: &Draft, group: &GroupDraft, name: &str, 
         if !servers.has(server) || own.contains(&word) || own.is_empty() {
             continue;
         }
-        let message = format!("`per_server` of {name} names `{word}`, which keeps no copy of it");
+        let message = format!("`per_server` of {name} names `{word}`, which has no replica of it");
         let problem = reading
             .problem(Code::UnknownName, &server.span(), message)
             .found(format!("`{word}`"))
             .expected(one_of(own.iter().copied()))
-            .remedy(format!("add `{word}` to the servers of group {}, or take it out here", group.label()));
+            .remedy(format!("add `{word}` to the servers of group {}, or remove it here", group.label()));
         reading.add(problem);
     }
 }
@@ -166,7 +169,7 @@ fn network(reading: &Reading, draft: &Draft, group: &GroupDraft, name: &str, dis
     };
     let Some(server) = group.servers.iter().find(lacks) else { return };
     let message = format!(
-        "server {} keeps a copy of {name}, but has no address on network {}",
+        "server {} has a replica of {name}, but no address on network {}",
         server.get_ref(),
         network.get_ref()
     );
@@ -189,14 +192,18 @@ fn mounts(reading: &Reading, draft: &Draft) {
         let first = seen.iter().find(|(other, _, at)| at.get_ref() == mount.get_ref() && shares(other));
         if let Some((_, first, at)) = first {
             let problem = reading
-                .problem(Code::MirrorArea, &mount.span(), format!("{name} is mounted where {first} is"))
+                .problem(
+                    Code::MirrorArea,
+                    &mount.span(),
+                    format!("{name} has the same mount point as {first}"),
+                )
                 .found(format!(
                     "`{}`, first{}",
                     mount.get_ref().display(),
                     reading.source.in_line(&at.span())
                 ))
-                .expected("a folder of its own")
-                .remedy("choose another folder for one of the two");
+                .expected("a unique mount point")
+                .remedy("change one of the two mount points");
             reading.add(problem);
         }
         seen.push((group, name, mount));
@@ -207,7 +214,7 @@ fn mounts(reading: &Reading, draft: &Draft) {
 fn ports(reading: &Reading, draft: &Draft) {
     let Some(cluster) = &draft.cluster else { return };
     let mut used: BTreeMap<u16, String> = BTreeMap::from([
-        (cluster.settings.port, "the servers' own calls".to_owned()),
+        (cluster.settings.port, "the cluster API".to_owned()),
         (cluster.settings.heartbeat_port, "heartbeats".to_owned()),
         (WEB_PORT, "the web manager".to_owned()),
     ]);
@@ -216,19 +223,19 @@ fn ports(reading: &Reading, draft: &Draft) {
         let port = *disk.port.get_ref();
         match common {
             Some((first, of)) if first != port => {
-                let message = format!("{name} and {of} have different ports for mirror data");
+                let message = format!("{name} and {of} have different replication ports");
                 let problem = reading
                     .problem(Code::MirrorPort, &disk.port.span(), message)
                     .found(format!("{port}, and {first} for {of}"))
                     .expected("one port for all mirrored disks")
-                    .remedy(format!("give both `port = {first}`, or take the key out"));
+                    .remedy(format!("set `port = {first}` on both, or remove the key"));
                 reading.add(problem);
             }
             Some(_) => {}
             None => {
                 taken(reading, &used, &disk.port, name);
                 common = Some((port, name));
-                used.insert(port, "mirror data".to_owned());
+                used.insert(port, "replication".to_owned());
             }
         }
     }
@@ -242,10 +249,10 @@ fn ports(reading: &Reading, draft: &Draft) {
 fn taken(reading: &Reading, used: &BTreeMap<u16, String>, port: &Spanned<u16>, name: &str) {
     let Some(by) = used.get(port.get_ref()) else { return };
     let problem = reading
-        .problem(Code::MirrorPort, &port.span(), format!("a port of {name} is taken by {by}"))
+        .problem(Code::MirrorPort, &port.span(), format!("a port of {name} is already used by {by}"))
         .found(format!("`{}`", port.get_ref()))
-        .expected("a port of its own")
-        .remedy("choose another one; 29051 is the usual one for mirror data");
+        .expected("an unused port")
+        .remedy("choose another port; the default for replication is 29051");
     reading.add(problem);
 }
 
@@ -267,7 +274,7 @@ fn voting_files(reading: &Reading, draft: &Draft) {
         let problem = reading
             .problem(Code::VotingFileOnMirror, &file.span(), message)
             .found(format!("`{}`", path.display()))
-            .expected("storage that all servers reach themselves: the halves of a mirror can differ")
+            .expected("storage that all servers access directly: the replicas of a mirrored disk can diverge")
             .remedy("put it on a shared disk or on NFS, or use a [[witness]]");
         reading.add(problem);
     }
@@ -283,11 +290,11 @@ pub(crate) fn restart(reading: &Reading, draft: &Draft) -> Option<Problem> {
                 Code::MirrorRestart,
                 &disk.span,
                 format!(
-                    "a restart of the node interrupts {name}: what uses its device is stopped and started"
+                    "a restart of the node interrupts {name}: resources that use its device are restarted"
                 ),
             )
             .found("a device that is served by the node process")
             .expected(outlives)
-            .remedy("nothing, if an interruption like that of a failover is fine when a node process dies"),
+            .remedy("none needed, if an interruption as long as a failover is acceptable when the node process dies"),
     )
 }

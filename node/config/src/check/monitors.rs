@@ -53,15 +53,15 @@ fn process_of(reading: &Reading, draft: &Draft, monitor: &str, target: &Name) {
     let Some(resource) = draft.resources().map(|(_, resource)| resource).find(named) else { return };
     let (why, remedy) = match &resource.kind {
         Some(KindDraft::Exec(exec)) if exec.config.wait => (
-            "is synchronous: its start command ends, so no process of it goes on that could be watched",
-            "give it `wait = false` if its start command keeps running, or use a monitor of type \"exec\"",
+            "is synchronous: its start command exits and leaves no process to watch",
+            "set `wait = false` if its start command keeps running, or use a monitor of type \"exec\"",
         ),
         Some(KindDraft::FloatingIp(_)) => {
             ("is an address, which has no process", "watch an exec resource with `wait = false`")
         }
         Some(KindDraft::MirrorDisk(_)) => (
             "is a mirrored disk, which has no process",
-            "use a monitor of type \"mirror\": one comes by itself",
+            "use a monitor of type \"mirror\"; one is added automatically",
         ),
         Some(KindDraft::Typed(_)) => ("has no process", "watch an exec resource with `wait = false`"),
         _ => return,
@@ -90,11 +90,11 @@ fn disk_of(reading: &Reading, draft: &Draft, monitor: &str, target: &Name) {
         .problem(
             Code::BadMonitor,
             &target.span(),
-            format!("monitor {monitor} watches a mirrored disk, but {word} is none"),
+            format!("monitor {monitor} watches a mirrored disk, but {word} is not one"),
         )
         .found(format!("`{word}`"))
         .expected("a resource with type = \"mirror_disk\"")
-        .remedy("name one, or use another type of monitor");
+        .remedy("set `target` to a mirrored disk, or use another monitor type");
     reading.add(problem);
 }
 
@@ -110,11 +110,11 @@ fn address_of(reading: &Reading, draft: &Draft, monitor: &str, target: &Name) {
         .problem(
             Code::BadMonitor,
             &target.span(),
-            format!("monitor {monitor} looks for a floating address, but {word} is none"),
+            format!("monitor {monitor} checks a floating address, but {word} is not one"),
         )
         .found(format!("`{word}`"))
         .expected("a resource with type = \"floating_ip\"")
-        .remedy("name one, or say which `address` to look for");
+        .remedy("set `target` to a floating address, or set `address`");
     reading.add(problem);
 }
 
@@ -136,7 +136,7 @@ pub(crate) fn check_counted(reading: &Reading, places: &BTreeMap<String, Span>, 
         config.monitors.get(name).is_some_and(|monitor| counted(&monitor.kind).next().is_some())
     };
     let looking = config.monitors.keys().filter(|name| !counts(name)).map(MonitorName::as_str);
-    let known = Known::all("monitor that looks itself", looking);
+    let known = Known::all("monitor with its own health check", looking);
     for (name, monitor) in &config.monitors {
         let span = places.get(name.as_str()).cloned().unwrap_or(0..0);
         for other in counted(&monitor.kind) {
@@ -151,15 +151,17 @@ fn timing(reading: &Reading, monitor: &MonitorDraft) {
     let active = *monitor.timing.get_ref() == MonitorTiming::WhileActive;
     let (message, found, remedy) = match (&monitor.kind, &monitor.target) {
         (Some(MonitorKindDraft::Pid), _) if !active => (
-            format!("monitor {name} can look only while its target runs: before that there is no process"),
+            format!(
+                "monitor {name} can run only while its target is active: there is no process to check before that"
+            ),
             "`always` with type \"pid\"",
-            "take `timing` out",
+            "remove `timing`",
         ),
         (Some(MonitorKindDraft::Pid), _) => return, // without a target: that has been reported
         (_, None) if active => (
-            format!("monitor {name} looks while its target is active, but has no target"),
+            format!("monitor {name} runs only while its target is active, but has no target"),
             "`while_active` without `target`",
-            "add target = \"…\", the name of a resource, or take `timing` out",
+            "add target = \"…\" with the name of a resource, or remove `timing`",
         ),
         _ => return,
     };
@@ -182,9 +184,9 @@ fn recovery_target(reading: &Reading, draft: &Draft, monitor: &str, recovery: &R
             .problem(
                 Code::BadMonitor,
                 &recovery.target.span(),
-                format!("monitor {monitor} does not say which `{word}` it mends"),
+                format!("the recovery target `{word}` of monitor {monitor} is ambiguous"),
             )
-            .found(format!("several things that are called `{word}`"))
+            .found(format!("several definitions named `{word}`"))
             .expected("a name that only one resource or group has, or `cluster`")
             .remedy("rename one of them");
         reading.add(problem);
@@ -194,6 +196,6 @@ fn recovery_target(reading: &Reading, draft: &Draft, monitor: &str, recovery: &R
         let groups = draft.groups.iter().map(|group| group.name.as_ref());
         let resources = draft.resources().map(|(_, resource)| resource.name.as_ref());
         let known = Known::new("resource or group", groups.chain(resources)).with(CLUSTER);
-        known.look_up(reading, &recovery.target, &format!("monitor {monitor} mends"));
+        known.look_up(reading, &recovery.target, &format!("monitor {monitor} recovers"));
     }
 }

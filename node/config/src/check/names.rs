@@ -33,9 +33,11 @@ impl Rule {
 
     fn expected(self) -> &'static str {
         match self {
-            Self::HostName => "1 to 63 of a-z, 0-9 and `-`, with no `-` at either end",
-            Self::Word => "1 to 63 of a-z, A-Z, 0-9, `-` and `_`, with no `-` at either end",
-            Self::Dotted => "1 to 63 of a-z, A-Z, 0-9, `-`, `_` and `.`, with no `-` or `.` at either end",
+            Self::HostName => "1 to 63 characters from a-z, 0-9 and `-`, with no `-` at either end",
+            Self::Word => "1 to 63 characters from a-z, A-Z, 0-9, `-` and `_`, with no `-` at either end",
+            Self::Dotted => {
+                "1 to 63 characters from a-z, A-Z, 0-9, `-`, `_` and `.`, with no `-` or `.` at either end"
+            }
         }
     }
 }
@@ -89,8 +91,8 @@ pub(crate) fn check(reading: &Reading, draft: &Draft) {
                 format!("{count} servers are too many for one cluster"),
             )
             .found(format!("{count} servers; this is number {}", MOST_SERVERS + 1))
-            .expected(format!("{MOST_SERVERS} servers at most"))
-            .remedy("make two clusters");
+            .expected(format!("at most {MOST_SERVERS} servers"))
+            .remedy("split them into two clusters");
         reading.add(problem);
     }
 }
@@ -105,13 +107,14 @@ fn numbers(reading: &Reading, draft: &Draft) {
         let Some(first) = seen.insert(number, name) else { continue };
         let span = server.number.as_ref().map_or_else(|| server.span.clone(), |number| number.span());
         let problem = reading
-            .problem(Code::DuplicateName, &span, format!("server {name} has the number of server {first}"))
+            .problem(
+                Code::DuplicateName,
+                &span,
+                format!("server {name} has the same number as server {first}"),
+            )
             .found(format!("`{number}`"))
-            .expected("a number of its own")
-            .remedy(format!(
-                "write `number = {}`, and leave the other servers' numbers as they are",
-                highest + 1
-            ));
+            .expected("a unique number")
+            .remedy(format!("set `number = {}`, and do not renumber the other servers", highest + 1));
         reading.add(problem);
     }
 }
@@ -127,19 +130,19 @@ fn each_with_rule<'a>(reading: &Reading, kind: &str, names: impl IntoIterator<It
         let lower = word.to_lowercase();
         if let Some(first) = seen.get(&lower) {
             let same = first.get_ref() == word;
-            let how = if same { "" } else { ", but for capital letters," };
+            let how = if same { "" } else { ", ignoring case," };
             let problem = reading
                 .problem(
                     Code::DuplicateName,
                     &name.span(),
-                    format!("the name `{word}` is taken{how} by another {kind}"),
+                    format!("the name `{word}` is already used{how} by another {kind}"),
                 )
                 .found(format!(
                     "`{word}`, and `{}`{}",
                     first.get_ref(),
                     reading.source.in_line(&first.span())
                 ))
-                .expected("a name of its own")
+                .expected("a unique name")
                 .remedy("rename one of the two");
             reading.add(problem);
             continue;
@@ -148,7 +151,7 @@ fn each_with_rule<'a>(reading: &Reading, kind: &str, names: impl IntoIterator<It
         let ends = word.starts_with(['-', '.']) || word.ends_with(['-', '.']);
         if word.is_empty() || word.len() > LONGEST_NAME || ends || !word.chars().all(|c| rule.allows(c)) {
             let problem = reading
-                .problem(Code::BadName, &name.span(), format!("this name cannot be used for a {kind}"))
+                .problem(Code::BadName, &name.span(), format!("invalid name for a {kind}"))
                 .found(found(word, rule))
                 .expected(rule.expected())
                 .remedy(suggestion(word, rule));
@@ -160,7 +163,7 @@ fn each_with_rule<'a>(reading: &Reading, kind: &str, names: impl IntoIterator<It
 fn found(word: &str, rule: Rule) -> String {
     match word.chars().find(|c| !rule.allows(*c)) {
         _ if word.is_empty() => "nothing".to_owned(),
-        Some(c) => format!("`{word}`, with {c:?} in it"),
+        Some(c) => format!("`{word}`, which contains {c:?}"),
         None if word.len() > LONGEST_NAME => format!("{} characters", word.len()),
         None => format!("`{word}`"),
     }
@@ -189,7 +192,7 @@ fn once<'a>(reading: &Reading, names: impl IntoIterator<Item = &'a Name>, what: 
             .problem(Code::DuplicateName, &name.span(), format!("{what} `{word}` twice"))
             .found(format!("`{word}`, first{}", reading.source.in_line(&first.span())))
             .expected("each name once")
-            .remedy("take one of the two out");
+            .remedy("remove one of the two");
         reading.add(problem);
     }
 }

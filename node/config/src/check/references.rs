@@ -91,10 +91,7 @@ fn in_group(reading: &Reading, servers: &Known<'_>, group: &GroupDraft) {
                 .problem(Code::UnknownName, &server.span(), message)
                 .found(format!("`{word}`"))
                 .expected(one_of(own.iter().copied()))
-                .remedy(format!(
-                    "add `{word}` to the servers of group {}, or take it out here",
-                    group.label()
-                ));
+                .remedy(format!("add `{word}` to the servers of group {}, or remove it here", group.label()));
             reading.add(problem);
         }
     }
@@ -148,11 +145,7 @@ impl<'a> Known<'a> {
         let (word, kind) = (name.get_ref().as_str(), self.kind);
         let names = || self.names.iter().copied();
         let problem = reading
-            .problem(
-                Code::UnknownName,
-                &name.span(),
-                format!("{user} `{word}`, but no {kind} is called that"),
-            )
+            .problem(Code::UnknownName, &name.span(), format!("{user} `{word}`, but there is no such {kind}"))
             .found(format!("`{word}`"))
             .expected(one_of(names()))
             .remedy(did_you_mean(nearest(word, names()), format!("define it, or use {}", one_of(names()))));
@@ -178,7 +171,7 @@ fn heartbeat_addresses(reading: &Reading, draft: &Draft, networks: &Known<'_>, n
             .problem(Code::NoHeartbeatAddress, &name.span(), message)
             .found(format!("addresses on {}", one_of(on)))
             .expected(format!("an address on `{word}` too"))
-            .remedy(format!("add {word} = \"ADDRESS\" to its addresses, or take the heartbeat out"));
+            .remedy(format!("add {word} = \"ADDRESS\" to its addresses, or remove the heartbeat"));
         reading.add(problem);
     }
 }

@@ -28,10 +28,10 @@ fn both_forms(reading: &Reading, draft: &Draft) {
         return;
     };
     let problem = reading
-        .problem(Code::BadVotingFile, &short.span(), "voting files are given in [cluster] and in [votes]")
+        .problem(Code::BadVotingFile, &short.span(), "voting files are set in both [cluster] and [votes]")
         .found("`voting_file` in [cluster], and `files` in [votes]")
         .expected("one of them")
-        .remedy("put every file into `files` of [votes], and take `voting_file` out");
+        .remedy("list all files in `files` of [votes], and remove `voting_file`");
     reading.add(problem);
 }
 
@@ -45,11 +45,11 @@ fn files(reading: &Reading, draft: &Draft) {
                 .problem(
                     Code::BadVotingFile,
                     &file.span(),
-                    format!("voting file {} is given twice", path.display()),
+                    format!("voting file {} is listed twice", path.display()),
                 )
-                .found(format!("`{}`, first given{}", path.display(), reading.source.in_line(first)))
-                .expected("each file once: the same file is one vote, and fails as one")
-                .remedy("take one out, or name a file on another disk");
+                .found(format!("`{}`, first listed{}", path.display(), reading.source.in_line(first)))
+                .expected("each file once: a repeated file adds no redundancy")
+                .remedy("remove one, or use a file on another disk");
             reading.add(problem);
             return;
         }
@@ -59,12 +59,14 @@ fn files(reading: &Reading, draft: &Draft) {
     let names: usize = files.iter().map(|file| file.get_ref().as_os_str().len()).sum();
     if files.len() > MOST_FILES || names > LONGEST_NAMES {
         let problem = reading
-            .problem(Code::BadVotingFile, &last.span(), "these voting files are more than a block can name")
-            .found(format!("{} files, whose names have {names} bytes", files.len()))
-            .expected(format!("at most {MOST_FILES} files, and {LONGEST_NAMES} bytes of names"))
-            .remedy(
-                "three files survive the loss of any one; take the others out, or give them shorter names",
-            );
+            .problem(
+                Code::BadVotingFile,
+                &last.span(),
+                "there are too many voting files, or their paths are too long",
+            )
+            .found(format!("{} files with {names} bytes of paths", files.len()))
+            .expected(format!("at most {MOST_FILES} files and {LONGEST_NAMES} bytes of paths"))
+            .remedy("three files tolerate the loss of one; remove the others, or use shorter paths");
         reading.add(problem);
     } else if files.len().is_multiple_of(2) {
         let count = files.len();
@@ -72,11 +74,11 @@ fn files(reading: &Reading, draft: &Draft) {
             .problem(
                 Code::EvenVotingFiles,
                 &last.span(),
-                format!("{count} voting files survive no more losses than {}", count - 1),
+                format!("{count} voting files tolerate no more failures than {}", count - 1),
             )
             .found(format!("{count} voting files"))
-            .expected("an odd number: a majority of them must answer")
-            .remedy("add one on another disk, or take one out");
+            .expected("an odd number: a majority must be accessible")
+            .remedy("add one on another disk, or remove one");
         reading.add(problem);
     }
 }
@@ -85,17 +87,21 @@ fn tie_break(reading: &Reading, draft: &Draft) {
     let Some(word) = draft.voting.as_ref().and_then(|votes| votes.tie_break.as_ref()) else { return };
     let (lacks, remedy) = match word.get_ref() {
         TieBreakWord::Witness if draft.registers().next().is_none() => (
-            "a [[witness]] that keeps the record",
-            "add a [[witness]] with kind = \"register\" on a third machine, or take `tie_break` out",
+            "a [[witness]] that stores the tie-break record",
+            "add a [[witness]] with kind = \"register\" on a third machine, or remove `tie_break`",
         ),
         TieBreakWord::VotingFiles if draft.voting_files().is_empty() => (
             "`files` with an odd number of voting files",
-            "add files = [\"/shared/vote\"] to [votes], or take `tie_break` out",
+            "add files = [\"/shared/vote\"] to [votes], or remove `tie_break`",
         ),
         _ => return,
     };
     let problem = reading
-        .problem(Code::BadTieBreak, &word.span(), "the tie-break has nothing to be kept in")
+        .problem(
+            Code::BadTieBreak,
+            &word.span(),
+            "the tie-break has no witness or voting files to store its record",
+        )
         .found("`tie_break` alone")
         .expected(lacks)
         .remedy(remedy);
@@ -113,12 +119,11 @@ pub(crate) fn unsafe_ping(reading: &Reading, draft: &Draft) -> Option<Problem> {
             .problem(
                 Code::UnsafeTieBreak,
                 &word.span(),
-                "with this tie-break TWO MASTERS ARE POSSIBLE: both servers may reach the addresses and not \
-                 each other",
+                "this tie-break allows SPLIT BRAIN: both servers may reach the addresses but not each other",
             )
             .found("tie_break = \"unsafe_ping\"")
-            .expected("a witness, voting files, or a fence")
-            .remedy("add a [[witness]] on a third machine, or a voting file on storage that both reach"),
+            .expected("a witness, voting files, or fencing")
+            .remedy("add a [[witness]] on a third machine, or a voting file on shared storage"),
     )
 }
 

@@ -18,15 +18,17 @@ pub(crate) fn check(reading: &Reading, draft: &Draft) {
     let Some(first) = registers.next() else { return };
     for second in registers {
         let message = format!(
-            "two witnesses would keep the tie-break record: {} and {}",
+            "two witnesses would store the tie-break record: {} and {}",
             label(first.name.as_ref()),
             label(second.name.as_ref())
         );
         let problem = reading
             .problem(Code::BadWitness, &second.span, message)
             .found("a second witness of kind \"register\"")
-            .expected("one of them: there is one record, and it is in one place")
-            .remedy("take one out, or give both kind = \"voter\"; two servers with one voter need no record");
+            .expected("at most one witness of kind \"register\"")
+            .remedy(
+                "remove one, or give both kind = \"voter\"; two servers with a voting witness need no record",
+            );
         reading.add(problem);
     }
 }
@@ -58,13 +60,15 @@ pub(super) fn knows_secrets(
             .problem(
                 Code::SecretsAtWitness,
                 span,
-                format!("witness {name} votes, and so has a copy of the passwords in this configuration: {what}"),
+                format!(
+                    "witness {name} is a voter, so it stores the passwords in this configuration: {what}"
+                ),
             )
-            .found("passwords in the configuration, and a witness with a vote")
+            .found("passwords in the configuration, and a voting witness")
             .expected("passwords in files on the servers that need them")
             .remedy(
-                "use `environment_file`, `password_file` or `password_script`, or a witness of kind \"register\" \
-                 beside two servers",
+                "use `environment_file`, `password_file` or `password_script`; with two servers, a \
+                 witness of kind \"register\" also avoids this",
             )
     })
 }
@@ -90,10 +94,10 @@ fn addresses(reading: &Reading, draft: &Draft) {
                 .problem(
                     Code::DuplicateAddress,
                     &address.span(),
-                    format!("{name} has the same address as {first}: it would be lost together with it"),
+                    format!("{name} has the same address as {first}: they would fail together"),
                 )
                 .found(format!("`{ip}`, first used{}", reading.source.in_line(span)))
-                .expected("a machine of its own")
+                .expected("a separate machine")
                 .remedy("run the witness on another machine, and give its address here");
             reading.add(problem);
         }
@@ -113,12 +117,13 @@ fn nothing_runs_there(reading: &Reading, draft: &Draft) {
         .map(|monitor| (format!("monitor {}", label(monitor.name.as_ref())), &monitor.servers));
     for (user, names) in groups.chain(pools).chain(resources).chain(monitors) {
         for name in names.iter().filter(|name| is_witness(draft, name)) {
-            let message = format!("{user} names `{}`, which is a witness and runs nothing", name.get_ref());
+            let message =
+                format!("{user} names `{}`, which is a witness and cannot run resources", name.get_ref());
             let problem = reading
                 .problem(Code::NotAServer, &name.span(), message)
                 .found(format!("`{}`", name.get_ref()))
-                .expected("a name of a [[server]]")
-                .remedy("take it out here, or make that machine a [[server]] rather than a [[witness]]");
+                .expected("the name of a [[server]]")
+                .remedy("remove it here, or define that machine as a [[server]] instead of a [[witness]]");
             reading.add(problem);
         }
     }
@@ -139,15 +144,15 @@ pub(crate) fn idle(reading: &Reading, draft: &Draft) -> Option<Problem> {
         return None;
     }
     let message = format!(
-        "witness {} keeps a tie-break record that nobody reads: {votes} members vote, and it is for two",
+        "witness {} is unused: its tie-break record applies to two voters, and the cluster has {votes}",
         label(register.name.as_ref())
     );
     Some(
         reading
             .problem(Code::IdleWitness, &register.span, message)
-            .found(format!("a witness of kind \"register\" beside {votes} voters"))
+            .found(format!("a witness of kind \"register\" with {votes} voters"))
             .expected("two voters")
-            .remedy("take it out, or give it kind = \"voter\""),
+            .remedy("remove it, or set kind = \"voter\""),
     )
 }
 

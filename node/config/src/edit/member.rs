@@ -25,7 +25,7 @@ pub fn edit_member_add(
     let mut all = sheets(config);
     let Some(at) = all.iter().position(|sheet| sheet.header == "[[group]]" && sheet.name == group) else {
         let names = || config.groups.keys().map(|name| name.as_str());
-        let problem = Problem::nowhere(Code::UnknownName, source, format!("no group is called `{group}`"))
+        let problem = Problem::nowhere(Code::UnknownName, source, format!("there is no group `{group}`"))
             .found(format!("`{group}`"))
             .expected(one_of(names()))
             .remedy(did_you_mean(nearest(group, names()), "see `tasuki group status`"));

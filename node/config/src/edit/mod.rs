@@ -156,10 +156,10 @@ pub fn edit_delete(config: &ClusterConfig, kind: Kind, name: &str) -> Result<Clu
         .map(|dependent| dependent.to_string())
         .collect();
     if !needed.is_empty() {
-        let message = format!("{} {name} is still needed", kind.word());
+        let message = format!("{} {name} is still in use", kind.word());
         let problem = Problem::nowhere(Code::StillNeeded, &source, message)
             .found(needed.join(", "))
-            .expected("nothing that names it")
+            .expected("no references to it")
             .remedy("change or delete these first");
         return Err(ConfigErrors::one(problem));
     }
@@ -173,7 +173,7 @@ fn find(all: &[Sheet], kind: Kind, name: &str, source: &str) -> Result<usize, Co
     }
     let names = || all.iter().filter(|sheet| kind.is_of(sheet)).map(|sheet| sheet.name.as_str());
     let problem =
-        Problem::nowhere(Code::UnknownName, source, format!("no {} is called `{name}`", kind.word()))
+        Problem::nowhere(Code::UnknownName, source, format!("there is no {} `{name}`", kind.word()))
             .found(format!("`{name}`"))
             .expected(one_of(names()))
             .remedy(did_you_mean(nearest(name, names()), format!("see `tasuki {} list`", kind.word())));
@@ -195,7 +195,7 @@ fn change(
     for (given, text) in changes {
         let key = typed::key(given);
         if !typed::is_key(&key) {
-            let problem = Problem::nowhere(Code::BadName, source, "this cannot be the name of an attribute")
+            let problem = Problem::nowhere(Code::BadName, source, "invalid attribute name")
                 .found(format!("{given:?}"))
                 .expected("letters, digits, `-` and `_`, with a `.` before an entry of a table")
                 .remedy("write NAME=VALUE");
@@ -251,7 +251,7 @@ fn only(
     }
     let message = format!("this would change more than one {}", kind.word());
     let problem = Problem::nowhere(Code::BadValue, source, message)
-        .found("other sections beside it")
+        .found("additional sections")
         .expected(format!("the keys of one {}", kind.header()))
         .remedy("give one definition, or push a whole file with `tasuki config push`");
     Err(ConfigErrors::one(problem))

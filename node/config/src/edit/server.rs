@@ -34,13 +34,12 @@ pub fn edit_server_add(config: &ClusterConfig, new: &NewServer) -> Result<Cluste
     let source = "server add";
     let name = ServerName::new(new.name.as_str());
     if config.servers.contains_key(&name) {
-        let problem =
-            Problem::nowhere(Code::DuplicateName, source, format!("there is a server {name} already"))
-                .found(format!("`{name}`"))
-                .expected("a name of its own")
-                .remedy(format!(
-                    "choose another name, or bring its machine back with `tasuki server replace {name}`"
-                ));
+        let problem = Problem::nowhere(Code::DuplicateName, source, format!("server {name} already exists"))
+            .found(format!("`{name}`"))
+            .expected("a unique name")
+            .remedy(format!(
+                "choose another name, or replace its machine with `tasuki server replace {name}`"
+            ));
         return Err(ConfigErrors::one(problem));
     }
     let server = ServerConfig {
@@ -74,8 +73,10 @@ pub fn edit_server_remove(config: &ClusterConfig, gone: &ServerName) -> Result<C
 
 fn needed(server: &ServerName, needs: &[Needs]) -> Problem {
     let all: Vec<String> = needs.iter().map(ToString::to_string).collect();
-    Problem::nowhere(Code::StillNeeded, "server remove", format!("server {server} is still needed"))
+    Problem::nowhere(Code::StillNeeded, "server remove", format!("server {server} is still in use"))
         .found(all.join("; "))
-        .expected("nothing that needs it")
-        .remedy("name other servers there, or take these out, and push; then remove the server")
+        .expected("nothing that depends on it")
+        .remedy(
+            "assign these to other servers or remove them, push the configuration, then remove the server",
+        )
 }

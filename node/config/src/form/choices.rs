@@ -38,7 +38,7 @@ pub(super) fn type_choices(tree: &TypeTree, member: bool) -> Vec<Choice> {
         let about = tree.comment(&name).unwrap_or_default().to_owned();
         choices.push((old, order, Choice { word: name.to_string(), about }));
     }
-    let about = "an agent of the Open Cluster Framework: write which one, such as ocf:heartbeat:Filesystem";
+    let about = "an OCF resource agent; complete its name, such as ocf:heartbeat:Filesystem";
     choices.push((false, TYPES.len(), Choice { word: "ocf:heartbeat:".to_owned(), about: about.to_owned() }));
     choices.sort_by_key(|(old, order, _)| (*old, *order));
     choices.into_iter().map(|(_, _, choice)| choice).collect()
@@ -47,9 +47,9 @@ pub(super) fn type_choices(tree: &TypeTree, member: bool) -> Vec<Choice> {
 /// What a monitor of this type finds well.
 pub(super) fn about_monitor(name: &str) -> String {
     let own = match name {
-        "pid" => "the process of a program is there",
-        "mirror" => "the copy of a mirrored disk",
-        "mirror_link" => "the link of a mirrored disk",
+        "pid" => "the process of a program is running",
+        "mirror" => "the local replica of a mirrored disk is healthy",
+        "mirror_link" => "the replication link of a mirrored disk is up",
         _ => "",
     };
     let table = LOOKS.iter().find(|look| look.name == name).map_or("", |look| look.doc);

@@ -146,8 +146,8 @@ impl Written<'_> {
         };
         for field in fields.iter_mut().filter(|field| field.about.is_empty()) {
             field.about = match field.key.as_str() {
-                "name" => "Its name, by which others call it.".to_owned(),
-                "comment" => "For people.".to_owned(),
+                "name" => "The name by which other sections refer to it.".to_owned(),
+                "comment" => "Free text.".to_owned(),
                 _ => String::new(),
             };
         }
@@ -161,7 +161,10 @@ impl Written<'_> {
                 |place| Field {
                     key: format!("addresses.{}", self.name(place)),
                     input: Input::Text,
-                    about: format!("Its address on this network, `{}`.", self.text_of(place, "subnet")),
+                    about: format!(
+                        "The server's address on this network, `{}`.",
+                        self.text_of(place, "subnet")
+                    ),
                     default: String::new(),
                     needed: false,
                     shelf: Shelf::Front,
@@ -222,9 +225,9 @@ impl Written<'_> {
         let root = tree.root_of(&of_type);
         let member = place.part == Part::Member;
         let mut fields = vec![
-            field("name", Input::Text, "Its name, unique in the cluster.").needed(),
-            field("type", Input::Proposed(type_choices(&tree, member)), "What it is.").needed(),
-            field("comment", Input::Text, "For people."),
+            field("name", Input::Text, "The resource's name, unique in the cluster.").needed(),
+            field("type", Input::Proposed(type_choices(&tree, member)), "The resource type.").needed(),
+            field("comment", Input::Text, "Free text."),
         ];
         let Some(root) = root.filter(|root| root.name != ROOT) else { return fields };
         let mut attributes = tree.attributes(&of_type);
@@ -235,10 +238,8 @@ impl Written<'_> {
         for attribute in &attributes {
             match (attribute.name.as_str(), attribute.kind) {
                 ("resync", AttributeKind::Table) => {
-                    for (key, about) in [("resync.floor", "at least"), ("resync.ceiling", "at most")] {
-                        let about = format!(
-                            "A copy is brought up to date with {about} so much a second, such as `10 MiB`."
-                        );
+                    for (key, about) in [("resync.floor", "minimum"), ("resync.ceiling", "maximum")] {
+                        let about = format!("The {about} resync rate per second, such as `10 MiB`.");
                         fields.push(field(key, Input::Text, &about).on(Shelf::More));
                     }
                 }
@@ -252,7 +253,7 @@ impl Written<'_> {
                 .filter(|row| row.per_server)
                 .map(|row| format!("`{}`", row.name))
                 .collect();
-            let about = format!("Another {} on single servers: `{{ SERVER = {{ … }} }}`.", own.join(", "));
+            let about = format!("Per-server overrides of {}: `{{ SERVER = {{ … }} }}`.", own.join(", "));
             fields.push(field("per_server", Input::Any, &about).on(Shelf::More));
         }
         if !root.facts.by_table && !root.is_address() && root.name != MIRROR_DISK {
@@ -278,11 +279,19 @@ impl Written<'_> {
     fn failure_fields(&self, place: Place) -> Vec<Field> {
         let last = || one(&policies::FINAL_ACTIONS);
         let mut keys = vec![
-            ("on_start_failure.retries", Input::Number, "More tries on the same server."),
-            ("on_start_failure.failovers", Input::Number, "Then so often a server may hand it on."),
-            ("on_start_failure.final", last(), "What follows when it starts nowhere."),
-            ("on_stop_failure.retries", Input::Number, "So often a stop that fails is tried again."),
-            ("on_stop_failure.final", last(), "What follows when it does not stop: it could run twice."),
+            ("on_start_failure.retries", Input::Number, "The number of retries on the same server."),
+            (
+                "on_start_failure.failovers",
+                Input::Number,
+                "The number of failovers from each server once the retries are used up.",
+            ),
+            ("on_start_failure.final", last(), "The final action if the resource starts on no server."),
+            ("on_stop_failure.retries", Input::Number, "The number of retries of a failed stop."),
+            (
+                "on_stop_failure.final",
+                last(),
+                "The final action if the resource does not stop, and so could run twice.",
+            ),
         ];
         // The same is said by `restart_attempts`.
         if self.behind(place, "on_start_failure.retries").is_none() {
@@ -358,11 +367,22 @@ impl Written<'_> {
                 "recovery.target",
                 Input::Proposed(choices(mends)),
                 "",
-                "What is restarted, then handed on: a resource, a group, or `cluster`: every group of the server that found it.",
+                "The resource or group to restart and then fail over, or `cluster` for every group on \
+                 the server where the check failed.",
             ),
-            ("recovery.restarts", Input::Number, "`0`", "So often it is restarted on its server."),
-            ("recovery.failovers", Input::Number, "`1`", "Then so often it goes to another one."),
-            ("recovery.final", one(&policies::FINAL_ACTIONS), "`none`", "What follows then."),
+            ("recovery.restarts", Input::Number, "`0`", "The number of restarts on the same server."),
+            (
+                "recovery.failovers",
+                Input::Number,
+                "`1`",
+                "The number of failovers once the restarts are used up.",
+            ),
+            (
+                "recovery.final",
+                one(&policies::FINAL_ACTIONS),
+                "`none`",
+                "The final action once the failovers are used up.",
+            ),
         ];
         let recovery = recovery.into_iter().map(|(key, input, default, about)| Field {
             default: default.to_owned(),

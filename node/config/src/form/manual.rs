@@ -55,9 +55,8 @@ fn rows(text: &str) -> BTreeMap<String, Row> {
         for (at, key) in keys.iter().enumerate() {
             // Of several keys, each may have its own.
             let own = if defaults.len() == keys.len() { defaults[at] } else { default };
-            let named = own.strip_suffix(" needed").map(|of| of == *key);
-            let needed = own == "needed" || named == Some(true);
-            let nothing = ["none", "empty"].contains(&own) || own.starts_with("needed") || named.is_some();
+            let needed = own == "required";
+            let nothing = ["none", "empty"].contains(&own) || own.starts_with("required");
             let default = if nothing { "" } else { own };
             let row = Row { meaning: (*meaning).to_owned(), default: default.to_owned(), needed };
             let name = if table.is_empty() { (*key).to_owned() } else { format!("{table}.{key}") };

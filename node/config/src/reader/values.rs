@@ -75,7 +75,11 @@ impl Section<'_> {
             Err(error) => {
                 let problem = self
                     .reading
-                    .problem(Code::BadDuration, &value.span(), format!("{} is no duration", self.label(key)))
+                    .problem(
+                        Code::BadDuration,
+                        &value.span(),
+                        format!("{} is not a valid duration", self.label(key)),
+                    )
                     .found(describe(value.get_ref()))
                     .expected(expected)
                     .remedy(error.remedy(&text));
@@ -99,7 +103,7 @@ impl Section<'_> {
             Err(error) => {
                 let problem = self
                     .reading
-                    .problem(Code::BadSize, &value.span(), format!("{} is no size", self.label(key)))
+                    .problem(Code::BadSize, &value.span(), format!("{} is not a valid size", self.label(key)))
                     .found(describe(value.get_ref()))
                     .expected(expected)
                     .remedy(error.remedy(&text));
@@ -118,9 +122,9 @@ impl Section<'_> {
         let problem = self
             .reading
             .problem(Code::BadDuration, &span.span(), format!("{} is zero", self.label(key)))
-            .found("no time at all")
-            .expected("a duration above zero")
-            .remedy("give it time, or take the key out to get the default");
+            .found("zero")
+            .expected("a positive duration")
+            .remedy("set a positive duration, or remove the key to use the default");
         self.reading.add(problem);
         None
     }
@@ -211,7 +215,7 @@ impl Section<'_> {
         let known = || words.iter().map(|(known, _)| *known);
         let problem = self
             .reading
-            .problem(Code::BadValue, &word.span(), format!("{label} is none of the possible words"))
+            .problem(Code::BadValue, &word.span(), format!("{label} has an invalid value"))
             .found(format!("`{}`", word.get_ref()))
             .expected(one_of(known()))
             .remedy(did_you_mean(nearest(word.get_ref(), known()), format!("use {}", one_of(known()))));

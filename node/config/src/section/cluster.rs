@@ -159,12 +159,11 @@ fn read_timing(section: &Section<'_>, watchdog: Option<Spanned<Duration>>) -> Op
     }
     match overrides.iter().find(|(key, _)| *key != "watchdog") {
         Some((key, span)) if automatic => {
-            let message =
-                format!("`{key}` cannot stand beside detect = \"{AUTOMATIC}\", from which it follows");
+            let message = format!("`{key}` cannot be overridden when detect = \"{AUTOMATIC}\"");
             let problem = section.reading.problem(Code::ImpossibleTimes, span, message);
             section
                 .reading
-                .add(problem.remedy(format!("take `{key}` out, or give `detect` a time, such as \"1s\"")));
+                .add(problem.remedy(format!("remove `{key}`, or set `detect` to a duration such as \"1s\"")));
             return None;
         }
         None if automatic || written.is_none() => return Some(Timing { automatic: true, ..timing }),
@@ -183,11 +182,12 @@ fn least_fits(section: &Section<'_>, least: Duration, timing: Option<&Timing>) -
     let span = section.value_span("least_detect");
     let problem = |message: &str| section.reading.problem(Code::ImpossibleTimes, &span, message);
     let problem = if timing.is_some_and(|timing| !timing.automatic) {
-        problem("`least_detect` is for a cluster that sets `detect` itself")
-            .remedy(format!("take it out, or say detect = \"{AUTOMATIC}\" and nothing in `timing`"))
+        problem("`least_detect` applies only when `detect` is automatic").remedy(format!(
+            "remove it, or set detect = \"{AUTOMATIC}\" and override nothing but `watchdog` in `timing`"
+        ))
     } else if knob::values().all(|value| value != least) {
         let next = knob::above(least).or(knob::values().next_back()).unwrap_or(knob::LEAST);
-        problem("`least_detect` is none of the values that a cluster sets")
+        problem("`least_detect` is not one of the steps of an automatic `detect`")
             .found(format!("`{}`", format_duration(least)))
             .expected(knob::values().map(format_duration).collect::<Vec<_>>().join(", "))
             .remedy(format!("use \"{}\"", format_duration(next)))
@@ -212,7 +212,7 @@ fn detect_works(section: &Section<'_>, detect: Duration, span: &Span) -> bool {
         .problem(
             Code::ImpossibleTimes,
             span,
-            format!("{message}: no working set of times follows from it{why}"),
+            format!("{message}: no valid timeouts can be derived from it{why}"),
         )
         .found(format!("`{}`", format_duration(detect)))
         .expected(format!("{shortest} to {}", format_duration(LONGEST_DETECT)))
@@ -257,10 +257,10 @@ fn report_relations(
         let first = keys.first().copied().unwrap_or("detect");
         let problem = section
             .reading
-            .problem(Code::ImpossibleTimes, span, format!("these times cannot work together: {error}"))
+            .problem(Code::ImpossibleTimes, span, format!("inconsistent timing settings: {error}"))
             .remedy(format!(
-                "take single times out of [cluster.timing] and set `detect`; with detect = \"{}\", `{first}` \
-                 would be {}",
+                "remove the overrides from [cluster.timing] and set `detect` instead; with detect = \
+                 \"{}\", `{first}` would be {}",
                 format_duration(timing.detect),
                 format_duration(value)
             ));

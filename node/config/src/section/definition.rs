@@ -1,24 +1,24 @@
-//! `[[resource]]`: a resource outside every group, with one instance or several.
+//! `[[resource]]`: a standalone resource, outside any group, with one or more instances.
 //!
-//! Besides the keys of `resource` (without `depends_on`), of its type and of `policies`:
+//! It has the keys of `resource` (except `depends_on`), of its type and of `policies`, and these:
 //!
 //! | key | meaning | default |
 //! |---|---|---|
-//! | `type` | `exec`, `floating_ip`, `vip`, `scan_vip`, `network`, `listener`, `script`, `ocf:PROVIDER:AGENT`, `application`, `cluster_resource`, `local_resource`, or a `[[type]]` based on one of them. A `local_resource`, a `network` and a `listener` run on every server | needed |
-//! | `cardinality` | how many instances, 1 to 1000, or `uniform`: one on every allowed server | 1 |
-//! | `placement` | `balanced`: on the server with the least load; `favored`: on `hosting_members` in their order, then on others; `restricted`: on `hosting_members` only | `balanced` |
-//! | `hosting_members` | the servers that `placement` speaks of, best first | none |
-//! | `server_pools` | only servers in one of these pools | any |
-//! | `load` | how much of a server one instance takes, 0 to 1000000 | 1 |
-//! | `auto_start` | starts with the cluster (or, on every server, with its server): `always`, if it was wanted before: `restore`, when an operator says so: `never` | `always` |
-//! | `enabled` | `false`: nothing starts it | `true` |
-//! | `failover` | goes elsewhere by itself: `auto` or `manual` | `auto` |
-//! | `failback` | goes to a better server by itself: `auto` or `manual` | `manual` |
-//! | `start_dependencies`, `stop_dependencies` | see `dependencies` | none |
+//! | `type` | `exec`, `floating_ip`, `vip`, `scan_vip`, `network`, `listener`, `script`, `ocf:PROVIDER:AGENT`, `application`, `cluster_resource`, `local_resource`, or a `[[type]]` based on one of them. A `local_resource`, a `network` and a `listener` run on every server | required |
+//! | `cardinality` | The number of instances, 1 to 1000, or `uniform` for one on every allowed server | 1 |
+//! | `placement` | `balanced`: the least loaded server; `favored`: `hosting_members` in order, then any other; `restricted`: `hosting_members` only | `balanced` |
+//! | `hosting_members` | The servers for `placement`, in order of preference | none |
+//! | `server_pools` | Restricts the resource to servers in these pools | any |
+//! | `load` | The weight of one instance in load balancing, 0 to 1000000 | 1 |
+//! | `auto_start` | When the cluster starts (for a resource on every server: when its server starts), `always` starts it, `restore` restores its previous desired state, and `never` waits for an operator | `always` |
+//! | `enabled` | If `false`, the resource is never started | `true` |
+//! | `failover` | Whether it moves to another server after a failure: `auto` or `manual` | `auto` |
+//! | `failback` | Whether it returns to a preferred server: `auto` or `manual` | `manual` |
+//! | `start_dependencies`, `stop_dependencies` | See `dependencies` | none |
 //!
-//! What runs on every server has none of `cardinality`, `placement`, `hosting_members`, `server_pools`,
-//! `failover`, `failback`. A `vip` has `home` instead of `placement`, `hosting_members` and `server_pools`,
-//! and goes there by itself.
+//! A resource that runs on every server has no `cardinality`, `placement`, `hosting_members`, `server_pools`, `failover`
+//! or `failback`. A `vip` has `home` instead of `placement`, `hosting_members` and `server_pools`, and fails back
+//! automatically.
 
 use tasuki_core::{
     config::{Automatic, Cardinality, PlacementPolicy, Startup},
@@ -59,10 +59,10 @@ pub(crate) fn read<'a>(mut section: Section<'a>, types: &Types<'a>) -> Definitio
         let disk = known.of.facts.only_in_groups;
         if disk {
             let why = match known.of.name {
-                MIRROR_DISK => "has copies on the servers of a group",
-                _ => "goes where its group goes",
+                MIRROR_DISK => "is replicated between the servers of a group",
+                _ => "moves with its group",
             };
-            let message = format!("{} {why}, and is in none", section.what);
+            let message = format!("{} {why}, but is not in a group", section.what);
             resource::refuse_type(&section, &known.name, message, "make it a [[group.resource]]");
         }
         !disk
@@ -102,9 +102,8 @@ pub(crate) fn read<'a>(mut section: Section<'a>, types: &Types<'a>) -> Definitio
     }
     if at_home {
         for key in ["placement", "hosting_members", "server_pools"] {
-            let message =
-                format!("{} is at home on one server, and any other one will do meanwhile", section.what);
-            section.refuse(key, message, "`home`", "take it out; `home` names the server");
+            let message = format!("{} runs on its home server and fails over to any other", section.what);
+            section.refuse(key, message, "`home`", "remove it; `home` sets the server");
         }
         draft.placement = PlacementPolicy::Favored;
         draft.hosting_members = draft.resource.home().cloned().into_iter().collect();
@@ -148,13 +147,13 @@ fn cardinality(section: &Section<'_>, is_address: bool) -> Cardinality {
         ),
     };
     if is_address && cardinality != Cardinality::Number(1) {
-        let message = format!("{} is an address, which only one server can have at any time", section.what);
+        let message = format!("{} is an address, which only one server can hold at a time", section.what);
         let problem = section
             .reading
             .problem(Code::BadValue, &value.span(), message)
             .found("more than one instance")
             .expected("`1`, which is the default")
-            .remedy("make a resource for each address");
+            .remedy("define one resource for each address");
         section.reading.add(problem);
     }
     cardinality
@@ -166,15 +165,15 @@ fn placement_and_members(section: &Section<'_>, draft: &DefinitionDraft) {
     let (key, message, found, remedy) = match (balanced, draft.hosting_members.is_empty()) {
         (true, false) => (
             "hosting_members",
-            "names servers that its placement does not look at",
+            "lists servers that its placement ignores",
             "`hosting_members` with placement `balanced`",
             "add placement = \"favored\" to prefer them, or placement = \"restricted\" to use no others",
         ),
         (false, true) if section.get("hosting_members").is_none_or(is_empty) => (
             "placement",
-            "prefers servers, but names none",
+            "has a placement that needs `hosting_members`",
             "no `hosting_members`",
-            "add hosting_members = [\"…\"], the best first, or take `placement` out",
+            "add hosting_members = [\"…\"] in order of preference, or remove `placement`",
         ),
         _ => return,
     };

@@ -1,13 +1,11 @@
-//! `start_dependencies` and `stop_dependencies`: one line in the words of the reference, or a list
-//! of tables.
+//! `start_dependencies` and `stop_dependencies`: one line in Oracle Clusterware's syntax, or a list of tables.
 //!
 //! ```toml
 //! start_dependencies = "hard(db, global:vip) pullup:always(db)"
 //! start_dependencies = [{ hard = "db" }, { hard = "vip", global = true }, { pullup = "db", always = true }]
 //! ```
 //!
-//! `type:NAME` instead of a name stands for every resource of that type. A modifier that is absent
-//! is `false`.
+//! `type:NAME` in place of a name means every resource of that type. Modifiers default to `false`.
 
 use tasuki_core::config::{
     Named, StartDependency, StartKind, StopDependency,
@@ -185,13 +183,17 @@ fn kind(
         let near = found.iter().find_map(|word| crate::spell::nearest(word, words()));
         let problem = entry
             .reading
-            .problem(Code::BadDependency, &entry.span, format!("{} has not one kind", entry.what))
+            .problem(
+                Code::BadDependency,
+                &entry.span,
+                format!("{} must have exactly one dependency kind", entry.what),
+            )
             .found(if found.is_empty() {
                 "nothing".to_owned()
             } else {
                 one_of(found.iter().map(String::as_str)).replace(" or ", " and ")
             })
-            .expected(format!("{}, and one only", one_of(words())))
+            .expected(format!("exactly one of {}", one_of(words())))
             .remedy(crate::spell::did_you_mean(
                 near.filter(|_| given.is_empty()),
                 "write an entry for each dependency: { hard = \"db\" }, { pullup = \"db\" }",
@@ -201,8 +203,8 @@ fn kind(
     };
     for (other, modifiers) in kinds.iter().filter(|(other, _)| other != kind) {
         for modifier in modifiers.iter().filter(|modifier| !own.contains(modifier)) {
-            let message = format!("`{modifier}` is no modifier of `{kind}`");
-            let remedy = format!("take it out; `{other}` has it");
+            let message = format!("`{modifier}` is not a modifier of `{kind}`");
+            let remedy = format!("remove it; it applies to `{other}`");
             entry.refuse(modifier, message, &one_of(own.iter().copied()), &remedy);
         }
     }
@@ -211,10 +213,10 @@ fn kind(
     if word.is_empty() || word == "type:" || word.contains([' ', ',', '(', ')']) {
         let problem = entry
             .reading
-            .problem(Code::BadDependency, &name.span(), format!("{} names nothing", entry.label(kind)))
+            .problem(Code::BadDependency, &name.span(), format!("{} is empty or invalid", entry.label(kind)))
             .found(format!("{word:?}"))
             .expected("the name of one resource, or `type:` and the name of a type")
-            .remedy("name one resource; write an entry for each of several");
+            .remedy("name one resource in each entry");
         entry.reading.add(problem);
         return None;
     }

@@ -1,7 +1,8 @@
-//! A program, or a pair of scripts: `type = "exec"` and every type below it.
+//! A program, or a pair of scripts: the keys of `type = "exec"` and of the types based on it.
 //!
-//! A program may lock 8 MiB of memory, as a service of systemd may. One that needs more (`memory_lock`, large pages)
-//! asks for it in its start script: `ulimit -l unlimited`.
+//! A command is a string, which is split as a shell would, or a list of arguments. No shell runs it. Like a systemd
+//! service, a program may lock 8 MiB of memory. If it needs more (`memory_lock`, huge pages), put `ulimit -l unlimited`
+//! in its start script.
 
 use std::{collections::BTreeMap, path::PathBuf, sync::LazyLock, time::Duration};
 
@@ -66,7 +67,7 @@ const COMMAND: Codec<Vec<String>> = Codec {
 };
 pub(super) const USER: Codec<String> = Codec {
     input: Input::Text,
-    read: |section, key| non_empty(section, key, "the name of a user of the machine"),
+    read: |section, key| non_empty(section, key, "a local user name"),
     write: TEXT.write,
 };
 const PATH: Codec<PathBuf> = Codec {
@@ -76,7 +77,7 @@ const PATH: Codec<PathBuf> = Codec {
 };
 pub(super) const DIRECTORY: Codec<PathBuf> = Codec {
     input: Input::Text,
-    read: |section, key| non_empty(section, key, "a folder").map(PathBuf::from),
+    read: |section, key| non_empty(section, key, "a directory").map(PathBuf::from),
     write: PATH.write,
 };
 const TIMEOUT: Codec<Duration> = Codec { input: Input::Time, read: timeout, write: TIME.write };
@@ -146,13 +147,13 @@ pub(crate) fn read(section: &Section<'_>, is_of_type: impl Fn(&str) -> bool) -> 
     let given = table::read(section, KEYS.iter().filter(|key| !is_of_type(key.name)), &mut config);
     config.check = check(section);
     if config.wait && config.watch && given.contains(&"watch") && section.writes("watch") {
-        let message = format!("{} has nothing to watch: its start command ends by itself", section.what);
+        let message = format!("{} has no process to watch: its start command exits", section.what);
         let problem = section
             .reading
             .problem(Code::BadValue, &section.value_span("watch"), message)
             .found("`true`, with wait = true")
             .expected("`watch = true` only together with `wait = false`")
-            .remedy("set wait = false if the start command keeps running; take `watch` out if it ends");
+            .remedy("set wait = false if the start command keeps running; otherwise remove `watch`");
         section.reading.add(problem);
     }
     config.watch &= !config.wait;
@@ -191,10 +192,10 @@ fn memory(section: &Section<'_>, key: &str) -> Option<u64> {
     }
     let problem = section
         .reading
-        .problem(Code::BadSize, &memory.span(), format!("{} lets nothing run", section.label(key)))
+        .problem(Code::BadSize, &memory.span(), format!("{} is too small", section.label(key)))
         .found(format!("{} bytes", memory.get_ref()))
         .expected("1 MiB or more")
-        .remedy("give it as much as it needs at its busiest, or take the key out");
+        .remedy("set it to the program's peak usage, or remove the key");
     section.reading.add(problem);
     None
 }
@@ -211,11 +212,11 @@ fn check(section: &Section<'_>) -> Option<CheckConfig> {
                 .problem(
                     Code::BadValue,
                     &section.key_span(key),
-                    format!("{} has nothing to check", section.what),
+                    format!("{} has no check command", section.what),
                 )
                 .found(format!("`{key}` without `check`"))
-                .expected("`check = \"PROGRAM ARGUMENT…\"` beside it")
-                .remedy("name the command that checks it, or take the key out");
+                .expected("`check = \"PROGRAM ARGUMENT…\"` in the same section")
+                .remedy("add `check`, or remove the key");
             section.reading.add(problem);
         }
     }
@@ -230,7 +231,7 @@ fn timeout(section: &Section<'_>, key: &str) -> Option<Duration> {
 
 /// A command line: one text, split as a shell would, or a list of its words.
 pub(crate) fn command(section: &Section<'_>, key: &str) -> Option<Vec<String>> {
-    let expected = "a command line in quotes, or a list of its words";
+    let expected = "a command line in quotes, or a list of arguments";
     let words = section.words(key, expected)?;
     let is_text = section.get(key)?.get_ref().is_str();
     let bad = |found: String, remedy: &str| {
@@ -239,7 +240,7 @@ pub(crate) fn command(section: &Section<'_>, key: &str) -> Option<Vec<String>> {
             .problem(
                 Code::BadValue,
                 &section.value_span(key),
-                format!("{} is no command line", section.label(key)),
+                format!("{} is not a valid command line", section.label(key)),
             )
             .found(found)
             .expected(expected)
@@ -251,7 +252,10 @@ pub(crate) fn command(section: &Section<'_>, key: &str) -> Option<Vec<String>> {
         Some(text) if is_text => match shell_words::split(text.get_ref()) {
             Ok(words) => words,
             Err(_) => {
-                return bad(format!("{:?}", text.get_ref()), "close the quote, or write the words as a list");
+                return bad(
+                    format!("{:?}", text.get_ref()),
+                    "close the quote, or write the arguments as a list",
+                );
             }
         },
         _ => words.into_iter().map(Spanned::into_inner).collect(),
@@ -260,12 +264,12 @@ pub(crate) fn command(section: &Section<'_>, key: &str) -> Option<Vec<String>> {
         return bad("nothing".to_owned(), "name the program to run");
     }
     if words.iter().any(|word| word.contains('\0')) {
-        return bad("a zero byte".to_owned(), "take the zero byte out: no argument can hold one");
+        return bad("a NUL byte".to_owned(), "remove the NUL byte: an argument cannot contain one");
     }
     if lacks_passwords(&words) {
-        let remedy = "write the password, or get the file with `config show` as an administrator; better, keep it in an \
-                      `environment_file`";
-        return bad(format!("{HIDDEN:?}, as those see it who may not see the password"), remedy);
+        let remedy = "enter the password, or get the file with `config show` as an administrator; better, keep the \
+         password in an `environment_file`";
+        return bad(format!("{HIDDEN:?}, the placeholder for a redacted password"), remedy);
     }
     let text = section.get(key).and_then(|value| value.get_ref().as_str());
     let meant = text.map_or_else(|| shell::word_for_a_shell(&words), shell::only_for_a_shell);
@@ -280,14 +284,14 @@ pub(crate) fn command(section: &Section<'_>, key: &str) -> Option<Vec<String>> {
 fn for_a_shell(section: &Section<'_>, key: &str, meant: &str, line: &str) {
     let relative =
         line.split(' ').next().is_some_and(|program| program.contains('/') && !program.starts_with('/'));
-    let paths = if relative { ", with the script's whole path" } else { "" };
-    let message = format!("{} has `{meant}`, which only a shell understands", section.label(key));
+    let paths = if relative { ", with the script's absolute path" } else { "" };
+    let message = format!("{} contains `{meant}`, which only a shell interprets", section.label(key));
     let problem = section
         .reading
         .problem(Code::ForAShell, &section.value_span(key), message)
-        .found(format!("`{meant}`, which the program gets as it stands"))
-        .expected("a program and its arguments: no shell reads them")
-        .remedy(format!("let a shell read it{paths}: {key} = [\"sh\", \"-c\", {}]", quoted(line)));
+        .found(format!("`{meant}`, which is passed to the program literally"))
+        .expected("a program and its arguments: commands run without a shell")
+        .remedy(format!("run it through a shell{paths}: {key} = [\"sh\", \"-c\", {}]", quoted(line)));
     section.reading.add(problem);
 }
 
@@ -298,10 +302,10 @@ fn non_empty(section: &Section<'_>, key: &str, expected: &str) -> Option<String>
     }
     let problem = section
         .reading
-        .problem(Code::BadValue, &text.span(), format!("{} names nothing", section.label(key)))
+        .problem(Code::BadValue, &text.span(), format!("{} is empty or invalid", section.label(key)))
         .found(format!("{:?}", text.get_ref()))
         .expected(expected)
-        .remedy(format!("name {expected}, or take the key out"));
+        .remedy(format!("set it to {expected}, or remove the key"));
     section.reading.add(problem);
     None
 }
@@ -318,25 +322,25 @@ fn environment(section: &Section<'_>, key: &str) -> Option<BTreeMap<String, Stri
             let remedy = if reserved {
                 "choose another name: Tasuki sets the CLP_ and _CRS_ variables itself"
             } else {
-                "a variable's name has no `=`, and neither name nor value has a zero byte"
+                "a variable's name cannot contain `=`, and neither name nor value can contain a NUL byte"
             };
             let problem = section
                 .reading
                 .problem(Code::BadValue, &name.span(), format!("{label} cannot be set"))
                 .found(format!("{key:?}"))
-                .expected("a variable of the program's own")
+                .expected("a valid variable that is not reserved")
                 .remedy(remedy);
             section.reading.add(problem);
             continue;
         }
         if is_secret(key) && value.get_ref() == HIDDEN {
-            let message = format!("{label} is missing: the file was shown to somebody who may not see it");
+            let message = format!("{label} is missing: it was redacted when the file was exported");
             let problem = section
                 .reading
                 .problem(Code::BadValue, &name.span(), message)
                 .found(format!("{HIDDEN:?}"))
                 .expected("the secret itself")
-                .remedy("write the secret, or get the file with `config show` as an administrator");
+                .remedy("enter the secret, or get the file with `config show` as an administrator");
             section.reading.add(problem);
             continue;
         }

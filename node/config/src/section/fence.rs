@@ -1,21 +1,21 @@
-//! `[[fence]]`: a fencing device; the key `fence` of a server, and the short form in `[cluster]`.
+//! `[[fence]]`: a fencing (STONITH) device.
 //!
 //! | key | meaning | default |
 //! |---|---|---|
-//! | `name` | the device's name | needed |
-//! | `comment` | for people | empty |
-//! | `kind` | `agent`, `script`, `reservation`, `watchdog` | needed |
-//! | `program` | of an agent or script: a name in `PATH`, or a whole path | needed there |
-//! | `parameters` | of an agent: what it is told beside the action | none |
-//! | `devices` | of a reservation: the shared disks | needed there |
-//! | `ports` | how the device calls a server: a plug, a machine, a key | the server's name |
-//! | `timeout` | one try may take so long | 60s |
-//! | `retries` | tries after the first | 1 |
-//! | `delay` | what the lighter side of two waits before it uses this | 2s |
+//! | `name` | The device's name | required |
+//! | `comment` | Free text | empty |
+//! | `kind` | One of `agent`, `script`, `reservation` and `watchdog` | required |
+//! | `program` | For `agent` and `script`: a name in `PATH`, or an absolute path | required for these |
+//! | `parameters` | For `agent`: the parameters to pass, besides the action | none |
+//! | `devices` | For `reservation`: the shared disks | required for `reservation` |
+//! | `ports` | The device's name for each server: a plug, a machine or a key | the server's name |
+//! | `timeout` | The timeout of one attempt | `60s` |
+//! | `retries` | The number of attempts after the first | 1 |
+//! | `delay` | With two servers, the fencing delay for the one that runs fewer resources | `2s` |
 //!
-//! `fence = "ipmi"` at a server names its device; `fence = [["ipmi"], ["pdu-a", "pdu-b"]]` its levels in
-//! order, and all devices of a level must confirm. `fence = "ipmi"` in `[cluster]` means every server
-//! that says nothing else, and breaks the tie of two.
+//! In a `[[server]]`, `fence = "ipmi"` names the server's device. `fence = [["ipmi"], ["pdu-a", "pdu-b"]]` lists fencing
+//! levels, which are tried in order; all devices of a level must confirm. In `[cluster]`, `fence = "ipmi"` is the default
+//! for all servers, and the tie-break of two.
 
 use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
@@ -62,8 +62,10 @@ pub(crate) fn read(section: Section<'_>) -> FenceDraft {
     let kind = section.choice("kind", &FENCE_KINDS).map(Spanned::into_inner);
     let of = |key, kinds: &[FenceWord]| only(&section, key, kind, kinds);
     let program = of("program", &[FenceWord::Agent, FenceWord::Script]).and_then(|section| {
-        section
-            .need("program", "program = \"…\": a name in PATH, such as \"fence_ipmilan\", or a whole path");
+        section.need(
+            "program",
+            "program = \"…\": a name in PATH, such as \"fence_ipmilan\", or an absolute path",
+        );
         section.string("program")
     });
     let parameters = of("parameters", &[FenceWord::Agent]).map(parameters);
@@ -107,9 +109,9 @@ fn only<'a, 's>(
         return Some(section);
     }
     let words = kinds.iter().map(|kind| word(&FENCE_KINDS, *kind)).collect::<Vec<_>>().join(" or ");
-    let message = format!("{} has `{key}`, which its kind does not know", section.what);
+    let message = format!("{} has `{key}`, which does not apply to its kind", section.what);
     let expected = format!("`{key}` only with the kind {words}");
-    section.refuse(key, message, &expected, "take the key out, or correct `kind`");
+    section.refuse(key, message, &expected, "remove the key, or correct `kind`");
     None
 }
 
@@ -134,24 +136,24 @@ fn parameters(section: &Section<'_>) -> BTreeMap<String, String> {
         let word = name.get_ref();
         let (message, expected, remedy) = if OURS.contains(&word.as_str()) {
             (
-                format!("`{word}` is what Tasuki itself tells {}", section.what),
-                "the device's address, user and password, and what else its agent asks for",
-                "take it out; a server's plug stands in `ports`",
+                format!("`{word}` is a parameter that Tasuki itself passes to {}", section.what),
+                "the device's address, user and password, and other parameters of its agent",
+                "remove it; set a server's plug in `ports`",
             )
         } else if is_secret(word) && text == HIDDEN {
             (
                 format!(
-                    "a secret of {} is missing: the file was shown to somebody who may not see it",
+                    "a secret of {} is missing: it was redacted when the file was exported",
                     section.what
                 ),
                 "the password itself",
-                "write the password, or get the file with `config show` as an administrator",
+                "enter the password, or get the file with `config show` as an administrator",
             )
         } else if word.is_empty() || word.contains(['=', '#']) || has_control(word) || has_control(&text) {
             (
-                format!("a parameter of {} would be read as another one", section.what),
-                "one line `name=value` for each",
-                "take the line break, `=` or `#` out of it",
+                format!("a parameter of {} would be misread by the agent", section.what),
+                "parameters that each fit on one `name=value` line",
+                "remove the line break, `=` or `#`",
             )
         } else {
             parameters.insert(word.clone(), text);
@@ -176,10 +178,10 @@ fn devices(section: &Section<'_>) -> Option<Vec<PathBuf>> {
         let found = relative.map_or("an empty list".to_owned(), |disk| format!("`{}`", disk.get_ref()));
         let problem = section
             .reading
-            .problem(Code::BadFence, &span, format!("{} names no disk that every server finds", section.what))
+            .problem(Code::BadFence, &span, format!("{} must list disks by absolute path", section.what))
             .found(found)
-            .expected("paths from the root, such as \"/dev/disk/by-id/wwn-0x5000c500a1b2c3d4\"")
-            .remedy("name each shared disk, by its id: `/dev/sdb` may be another disk after the next boot");
+            .expected("absolute paths, such as \"/dev/disk/by-id/wwn-0x5000c500a1b2c3d4\"")
+            .remedy("list each shared disk by its ID: `/dev/sdb` may be a different disk after a reboot");
         section.reading.add(problem);
         return None;
     }
@@ -199,9 +201,9 @@ fn ports(section: &Section<'_>) -> Vec<(Name, String)> {
         if text.is_empty() || has_control(&text) {
             let problem = section
                 .reading
-                .problem(Code::BadFence, &value.span(), format!("{label} names nothing at the device"))
+                .problem(Code::BadFence, &value.span(), format!("{label} is not a valid port name"))
                 .found(format!("{text:?}"))
-                .expected("the server's name at the device, on one line")
+                .expected("the device's name for the server, on one line")
                 .remedy("write the plug, machine or key as the device shows it");
             section.reading.add(problem);
             continue;

@@ -1,11 +1,11 @@
-//! `type = "floating_ip"`: an address that moves with its group.
+//! `type = "floating_ip"`: a floating (virtual) IP address that moves with its group.
 //!
 //! | key | meaning | default |
 //! |---|---|---|
-//! | `address` | `ADDRESS`, or `ADDRESS%DEVICE` for a certain interface | needed |
-//! | `device` | the interface, where `address` names none; `bond0:web` also labels the address, for programs that go by that | the one that carries the subnet |
-//! | `prefix` | the prefix length | that of its network |
-//! | `per_server` | another address on single servers, or another interface: `{ SERVER = "ADDRESS%DEVICE" }` | none |
+//! | `address` | `ADDRESS`, or `ADDRESS%DEVICE` for a specific interface | required |
+//! | `device` | The interface, if `address` has none. `bond0:web` also sets an address label | the interface on that subnet |
+//! | `prefix` | The prefix length | that of its network |
+//! | `per_server` | Per-server overrides of the address or interface: `{ SERVER = "ADDRESS%DEVICE" }` | none |
 
 use std::net::IpAddr;
 
@@ -36,7 +36,7 @@ pub(crate) fn read(section: &Section<'_>, of: &ResourceType) -> FloatingIpDraft 
                 .problem(Code::BadValue, &other.span(), format!("{} names two interfaces", section.what))
                 .found(format!("`{device}` and `{}`", other.get_ref()))
                 .expected("one interface")
-                .remedy("take `device` out, or `%` with what follows it");
+                .remedy("remove `device`, or the `%` suffix of the address");
             section.reading.add(problem);
         }
         device = usable(section, other.get_ref(), &other, &section.label("device")).or(device);
@@ -118,12 +118,12 @@ fn usable(section: &Section<'_>, device: &str, text: &Spanned<String>, label: &s
     }
     let problem = section
         .reading
-        .problem(Code::BadAddress, &text.span(), format!("{label} names no interface"))
+        .problem(Code::BadAddress, &text.span(), format!("{label} has no valid interface name"))
         .found(if device.is_empty() { "nothing".to_owned() } else { format!("`{device}`") })
         .expected("the name of a network interface, such as \"bond0\", or with a label: \"bond0:web\"")
         .remedy(match device.len() > LONGEST_DEVICE && plain(name) {
-            true => format!("use a name of at most {LONGEST_DEVICE} characters, with its label"),
-            false => "name one, or leave it out".to_owned(),
+            true => format!("use a name of at most {LONGEST_DEVICE} characters, including its label"),
+            false => "name an interface, or omit it".to_owned(),
         });
     section.reading.add(problem);
     None
@@ -135,8 +135,8 @@ fn labelled(section: &Section<'_>, device: &str, address: &Spanned<IpAddr>) {
     let problem = section
         .reading
         .problem(Code::BadAddress, &address.span(), format!("{} cannot have a label", section.what))
-        .found(format!("`{device}` for an address of IPv6"))
-        .expected("a label for IPv4 only")
+        .found(format!("`{device}` for an IPv6 address"))
+        .expected("a label only on an IPv4 address")
         .remedy(format!("write `{name}`"));
     section.reading.add(problem);
 }
@@ -147,13 +147,13 @@ fn alone(section: &Section<'_>, address: &Spanned<IpAddr>, prefix: &Spanned<u8>)
     if *prefix.get_ref() < bits(*address) || address.is_loopback() || section.writes("device") {
         return;
     }
-    let message = format!("{} would find no interface", section.what);
+    let message = format!("{} matches no interface", section.what);
     let problem = section
         .reading
         .problem(Code::BadAddress, &prefix.span(), message)
-        .found(format!("`prefix = {}`, a subnet of this address alone", prefix.get_ref()))
+        .found(format!("`prefix = {}`, a subnet with only this address", prefix.get_ref()))
         .expected("a subnet in which the servers have addresses, or a `device`")
-        .remedy("take `prefix` out to have that of its network, or name the interface: device = \"…\"");
+        .remedy("remove `prefix` to use that of its network, or set the interface: device = \"…\"");
     section.reading.add(problem);
 }
 

@@ -1,20 +1,21 @@
-//! `[[group]]`: what moves from server to server as one.
+//! `[[group]]`: resources that start in order and fail over together.
 //!
 //! | key | meaning | default |
 //! |---|---|---|
-//! | `name`, `comment` | | name needed |
-//! | `servers` | those that may run it, its home first | needed |
-//! | `startup` | starts with the cluster: `auto`; if it was wanted before: `restore`; when an operator says so: `manual` | `auto` |
-//! | `failover` | goes elsewhere by itself: `auto` or `manual` | `auto` |
-//! | `failback` | goes home by itself: `auto` or `manual` | `manual` |
-//! | `exclusive` | shares its server with other exclusive groups: `no` (it does not care), `normal` (only if there is no other choice), `complete` (never) | `no` |
-//! | `placement` | `ordered`: the first server that can take it; `balanced`: the one with the least load | `ordered` |
-//! | `server_pools` | only servers in one of these pools | any |
-//! | `load` | how much of a server it takes | 1 |
-//! | `enabled` | `false`: nothing starts it | `true` |
-//! | `on_quorum_loss` | when its server loses its lease: `stop` (killed), `freeze` (stands still, and goes on if nobody else owns it by then), `read_only` (only what is marked `read_only` runs on); addresses are dropped in any case | `stop` |
-//! | `start_dependencies`, `stop_dependencies` | on resources outside, see `dependencies` | none |
-//! | `resource` | its members, `[[group.resource]]` | needed |
+//! | `name` | The group's name | required |
+//! | `comment` | Free text | empty |
+//! | `servers` | The servers that may run the group, its home server first | required |
+//! | `startup` | When the cluster starts, `auto` starts the group, `restore` restores its previous desired state, and `manual` waits for an operator | `auto` |
+//! | `failover` | Whether the group moves to another server after a failure: `auto` or `manual` | `auto` |
+//! | `failback` | Whether the group returns to its home server: `auto` or `manual` | `manual` |
+//! | `exclusive` | Anti-affinity with other exclusive groups: `no`, `normal` (shares a server only if there is no other choice) or `complete` (never shares) | `no` |
+//! | `placement` | `ordered`: the first available server; `balanced`: the least loaded server | `ordered` |
+//! | `server_pools` | Restricts the group to servers in these pools | any |
+//! | `load` | The group's weight in load balancing | 1 |
+//! | `enabled` | If `false`, the group is never started | `true` |
+//! | `on_quorum_loss` | The action when the server loses its lease. `stop` kills the resources; `freeze` suspends them, and resumes them unless another server has taken over; `read_only` keeps only the resources marked `read_only` running. Floating addresses are always removed | `stop` |
+//! | `start_dependencies`, `stop_dependencies` | Dependencies on resources outside the group; see `dependencies` | none |
+//! | `resource` | The group's members, as `[[group.resource]]` sections | required |
 
 use tasuki_core::config::{Automatic, Exclusive, Placement, QuorumLoss, Startup};
 use toml::Spanned;
@@ -54,7 +55,7 @@ pub(crate) const POOLS: &str = "a list of pool names, such as [\"online\"]";
 
 pub(crate) fn read<'a>(section: Section<'a>, types: &Types<'a>) -> GroupDraft {
     section.need("name", "name = \"…\"");
-    section.need("servers", "servers = [\"…\", …]: those that may run it, its home first");
+    section.need("servers", "servers = [\"…\", …]: the servers that may run it, its home server first");
     section.need("resource", "a section [[group.resource]] after this [[group]]");
     let automatic = |key, default| section.choice(key, &AUTOMATIC).map_or(default, Spanned::into_inner);
     let mut draft = GroupDraft {
@@ -89,13 +90,13 @@ fn servers(section: &Section<'_>) -> Vec<Spanned<String>> {
         return Vec::new();
     };
     if servers.is_empty() {
-        let message = format!("{} may run nowhere: its list of servers is empty", section.what);
+        let message = format!("{} cannot run anywhere: its list of servers is empty", section.what);
         let problem = section
             .reading
             .problem(Code::Missing, &section.key_span("servers"), message)
             .found("an empty list")
-            .expected("at least one server name, the group's home first")
-            .remedy("name the servers that may run it");
+            .expected("at least one server name, the group's home server first")
+            .remedy("list the servers that may run it");
         section.reading.add(problem);
     }
     servers

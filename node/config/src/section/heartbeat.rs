@@ -1,10 +1,10 @@
-//! `[[heartbeat]]`: a heartbeat path between all servers; the first has the highest priority.
+//! `[[heartbeat]]`: a heartbeat path between all servers. The first path has the highest priority.
 //!
 //! | key | meaning | default |
 //! |---|---|---|
-//! | `kind` | `lan`: datagrams on a network; `com`: a serial cross cable between two servers; `disk`: a part of a shared disk | needed |
-//! | `network` | of `lan`: the network's name | needed there |
-//! | `device` | of `com` and `disk`: the line, or the partition or file | `/dev/ttyS0`; needed for `disk` |
+//! | `kind` | `lan`: UDP datagrams on a network; `com`: a null-modem cable between two servers; `disk`: an area of a shared disk | required |
+//! | `network` | For `lan`: the network's name | required for `lan` |
+//! | `device` | For `com`: the serial device. For `disk`: the partition or file | `/dev/ttyS0`; required for `disk` |
 
 use std::path::{Path, PathBuf};
 
@@ -57,8 +57,8 @@ pub(crate) fn read(section: Section<'_>) -> HeartbeatDraft {
 
 /// A key that belongs to another kind of path.
 fn refuse(section: &Section<'_>, key: &str, instead: &str) {
-    let message = format!("a heartbeat path of this kind has no `{key}`");
-    section.refuse(key, message, instead, &format!("take `{key}` out"));
+    let message = format!("`{key}` does not apply to this kind of heartbeat path");
+    section.refuse(key, message, instead, &format!("remove `{key}`"));
 }
 
 fn device(section: &Section<'_>) -> Option<Spanned<PathBuf>> {
@@ -68,14 +68,10 @@ fn device(section: &Section<'_>) -> Option<Spanned<PathBuf>> {
     }
     let problem = section
         .reading
-        .problem(
-            Code::BadValue,
-            &text.span(),
-            format!("{} is no place that every server finds", section.label("device")),
-        )
+        .problem(Code::BadValue, &text.span(), format!("{} is not an absolute path", section.label("device")))
         .found(format!("`{}`", text.get_ref()))
-        .expected("a path from the root, such as \"/dev/ttyS0\"")
-        .remedy("write the whole path, beginning with /");
+        .expected("an absolute path, such as \"/dev/ttyS0\"")
+        .remedy("use an absolute path, beginning with /");
     section.reading.add(problem);
     None
 }

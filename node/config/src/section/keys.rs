@@ -34,10 +34,10 @@ pub(crate) fn path(section: &Section<'_>, key: &str) -> Option<Spanned<PathBuf>>
     }
     let problem = section
         .reading
-        .problem(Code::BadValue, &text.span(), format!("{} is no whole path", section.label(key)))
+        .problem(Code::BadValue, &text.span(), format!("{} is not an absolute path", section.label(key)))
         .found(format!("{:?}", text.get_ref()))
         .expected("a path that begins with `/`")
-        .remedy("write the path from the root on");
+        .remedy("use an absolute path");
     section.reading.add(problem);
     None
 }
@@ -51,10 +51,14 @@ pub(crate) fn mount(section: &Section<'_>) -> Option<Spanned<PathBuf>> {
     }
     let problem = section
         .reading
-        .problem(Code::BadValue, &place.span(), format!("{} hides the system's own", section.label("mount")))
+        .problem(
+            Code::BadValue,
+            &place.span(),
+            format!("{} would hide a system directory", section.label("mount")),
+        )
         .found(format!("`{}`", place.get_ref().display()))
-        .expected("a folder for this disk alone")
-        .remedy("make a folder for it, such as \"/srv\"");
+        .expected("a dedicated mount point")
+        .remedy("use a dedicated directory, such as \"/srv\"");
     section.reading.add(problem);
     None
 }
@@ -68,10 +72,10 @@ pub(crate) fn mount_options(section: &Section<'_>) -> Vec<String> {
     if let Some(option) = options.iter().find(bad) {
         let problem = section
             .reading
-            .problem(Code::BadValue, &option.span(), "this is no single mount option")
+            .problem(Code::BadValue, &option.span(), "invalid mount option")
             .found(format!("{:?}", option.get_ref()))
             .expected(expected)
-            .remedy("write each option as a word of its own");
+            .remedy("write each option as a separate list entry");
         section.reading.add(problem);
         return Vec::new();
     }

@@ -1,27 +1,29 @@
-//! `type = "mirror_disk"`: a device whose data every server of its group has. Only in a group.
+//! `type = "mirror_disk"`: a block device that is replicated synchronously between the two servers of its group. Only in a group.
 //!
 //! | key | meaning | default |
 //! |---|---|---|
-//! | `data` | the data area: a block device, or a file | needed |
-//! | `metadata` | the management area: a block device or a file of at least 10 MB, used by nothing else | needed |
-//! | `size` | of a data area that is a file: it is made when it is missing | as it is |
-//! | `per_server` | other areas on single servers: `{ SERVER = { data = "…", metadata = "…" } }` | none |
-//! | `device` | another name of the device, besides `/dev/tasuki/NAME` | none |
-//! | `mount` | where it is mounted; programs use the device otherwise | not mounted |
-//! | `filesystem`, `mount_options` | `ext2`, `ext3`, `ext4`, `xfs`, `btrfs`, `reiserfs`; a list of options | `ext4`, none |
-//! | `fsck` | it is checked before it is mounted | `true` |
-//! | `initial_mkfs` | at the very first start a file system is made, unless one is found: `true`; over whatever is found: `"force"`; never, what is there is kept and copied: `false` | `true` |
-//! | `known_equal` | all copies are equal already: nothing is made, nothing copied | `false` |
-//! | `network`, `port` | where mirror data goes; the port is the same for all disks | the first network with that use, or the first interconnect; 29051 |
-//! | `automatic` | a copy that comes back is brought up to date by itself | `true` |
-//! | `resync` | `{ floor, ceiling }`: at least and at most so much a second | 10 MiB, no limit |
-//! | `on_disk_failure` | when its own disk fails, it goes on through the peer's: `diskless`; its I/O fails and the group moves: `fail` | `diskless` |
-//! | `peer_timeout` | a peer that does not answer a write for so long is put out; `0s`: it is waited for while its stream stands | `10s` |
-//! | `compression` | `none`, `lz4`, `zstd` | `none` |
-//! | `backend` | how the device comes about: `auto`, `ublk`, `nbd`, `loop` | `auto` |
-//! | `export_port` | also exported over NBD with TLS, at this port of the mirror network | not |
-//! | `mount_users` | who is still in the mount when it is taken off (a shell, a backup): told to end, then killed: `end`; waited for, and the stop fails if they stay: `wait` | `end` |
-//! | `start_timeout`, `stop_timeout` | opening, check and mount together; unmounting | `5m`, `1m` |
+//! | `data` | The data area: a block device or a file | required |
+//! | `metadata` | The management area: a dedicated block device or file of at least 10 MB | required |
+//! | `size` | The size of a data area that is a file; a missing file is created | the existing size |
+//! | `per_server` | Per-server overrides of the areas: `{ SERVER = { data = "…", metadata = "…" } }` | none |
+//! | `device` | An additional name for the device, besides `/dev/tasuki/NAME` | none |
+//! | `mount` | The mount point; without one, programs use the raw device | not mounted |
+//! | `filesystem` | One of `ext2`, `ext3`, `ext4`, `xfs`, `btrfs` and `reiserfs` | `ext4` |
+//! | `mount_options` | A list of mount options | none |
+//! | `fsck` | Whether the file system is checked before it is mounted | `true` |
+//! | `initial_mkfs` | At the very first start, `true` creates a file system unless one exists, `"force"` overwrites any, and `false` keeps and replicates the existing data | `true` |
+//! | `known_equal` | The replicas are already identical: no file system is created and the initial sync is skipped | `false` |
+//! | `network` | The network for replication | the first with `use = "mirror"`, or else the first interconnect |
+//! | `port` | The replication port, the same for all mirrored disks | 29051 |
+//! | `automatic` | Whether a returning replica is resynced automatically | `true` |
+//! | `resync` | The minimum and maximum resync rate per second: `{ floor, ceiling }` | 10 MiB, no limit |
+//! | `on_disk_failure` | If the local disk fails, `diskless` continues on the peer's replica, and `fail` fails the I/O and moves the group | `diskless` |
+//! | `peer_timeout` | A peer that does not acknowledge a write for this long is dropped. `0s` waits as long as the connection is up | `10s` |
+//! | `compression` | One of `none`, `lz4` and `zstd` | `none` |
+//! | `backend` | The kernel interface that provides the device: `auto`, `ublk`, `nbd` or `loop` | `auto` |
+//! | `export_port` | Also exports the volume over NBD with TLS, on this port of the replication network | not exported |
+//! | `mount_users` | For processes that still use the mount at unmount (a shell, a backup), `end` terminates and then kills them, and `wait` waits and fails the stop if they remain | `end` |
+//! | `start_timeout`, `stop_timeout` | The timeout for opening, checking and mounting; the timeout for unmounting | `5m`, `1m` |
 
 use std::path::PathBuf;
 
@@ -78,8 +80,8 @@ pub(crate) fn defaults() -> MirrorDiskConfig {
 }
 
 pub(crate) fn read(section: &Section<'_>) -> MirrorDraft {
-    section.need("data", "data = \"/dev/…\": the partition, or file, that has its data");
-    section.need("metadata", "metadata = \"/dev/…\": a partition or file of at least 10 MB beside it");
+    section.need("data", "data = \"/dev/…\": the partition or file that holds its data");
+    section.need("metadata", "metadata = \"/dev/…\": a separate partition or file of at least 10 MB");
     let default = defaults();
     let time = |key, default| keys::time(section, key).map_or(default, Spanned::into_inner);
     let flag = |key, default| section.boolean(key).map_or(default, Spanned::into_inner);
@@ -133,11 +135,11 @@ fn device(section: &Section<'_>) -> Option<PathBuf> {
         .problem(
             Code::BadValue,
             &place.span(),
-            format!("{} is no name for a device", section.label("device")),
+            format!("{} is not a valid device name", section.label("device")),
         )
         .found(format!("`{}`", place.get_ref().display()))
-        .expected("a path below /dev, such as \"/dev/NMP1\"")
-        .remedy("choose a free name below /dev; /dev/tasuki is there by itself");
+        .expected("a path under /dev, such as \"/dev/NMP1\"")
+        .remedy("choose an unused name under /dev; /dev/tasuki is created automatically");
     section.reading.add(problem);
     None
 }
@@ -163,13 +165,14 @@ fn initial(section: &Section<'_>) -> InitialCopy {
     });
     let Some(equal) = equal else { return mkfs.unwrap_or_default() };
     if section.writes("initial_mkfs") && !matches!(mkfs, None | Some(InitialCopy::Copy)) {
-        let message = format!("{} cannot be equal already and get a new file system", section.what);
+        let message =
+            format!("{} cannot both have identical replicas and get a new file system", section.what);
         let problem = section
             .reading
             .problem(Code::BadValue, &equal.span(), message)
             .found("`known_equal = true` with `initial_mkfs`")
             .expected("one of the two")
-            .remedy("take `initial_mkfs` out where the copies are equal; else take `known_equal` out");
+            .remedy("remove `initial_mkfs` if the replicas are identical; otherwise remove `known_equal`");
         section.reading.add(problem);
     }
     InitialCopy::KnownEqual
@@ -183,13 +186,9 @@ fn size_of(section: &Section<'_>) -> Option<u64> {
     }
     let problem = section
         .reading
-        .problem(
-            Code::BadSize,
-            &size.span(),
-            format!("{} cannot be the size of a volume", section.label("size")),
-        )
+        .problem(Code::BadSize, &size.span(), format!("{} is not a valid volume size", section.label("size")))
         .found(format!("{bytes} bytes"))
-        .expected(format!("at least {}, in steps of {EXTENT} bytes", format_size(SMALLEST)))
+        .expected(format!("at least {}, and a multiple of {EXTENT} bytes", format_size(SMALLEST)))
         .remedy(format!("use \"{}\"", format_size((bytes / EXTENT * EXTENT).max(SMALLEST))));
     section.reading.add(problem);
     None
@@ -206,9 +205,13 @@ fn resync(section: &Section<'_>) -> (Option<u64>, Option<u64>) {
     {
         let problem = section
             .reading
-            .problem(Code::BadSize, &ceiling.span(), format!("{} is empty", section.label("resync")))
+            .problem(
+                Code::BadSize,
+                &ceiling.span(),
+                format!("{} has a ceiling below its floor", section.label("resync")),
+            )
             .found(format!(
-                "at least {}, at most {}",
+                "floor {}, ceiling {}",
                 format_size(*floor.get_ref()),
                 format_size(*ceiling.get_ref())
             ))

@@ -1,27 +1,29 @@
-//! `[[monitor]]`: what is looked at, how often, and what follows when it is found bad.
+//! `[[monitor]]`: a periodic health check, and the recovery that follows if it fails.
 //!
 //! | key | meaning | default |
 //! |---|---|---|
-//! | `name`, `comment` | | name needed |
-//! | `type` | `pid`: the process of an asynchronous exec resource; `ip`: addresses answer an echo; `exec`: a program ends with 0; `mirror`, `mirror_link`: the copy and the link of a mirrored disk; or one with keys of its own, below | needed |
-//! | `interval` | from the end of one look to the next | `60s` |
-//! | `timeout` | how long one look may take | `60s` |
-//! | `retries` | looks that may fail in a row before that is a finding | 0 |
-//! | `start_delay` | from the start of what it watches to the first look | `0s` |
-//! | `timing` | `always`, or `while_active`: only while its target runs | `pid`, `floating_ip` with a target: `while_active`, else `always` |
-//! | `target` | the resource that it watches; `pid`, `mirror`, `mirror_link`, `floating_ip` and `while_active` need one | none |
-//! | `nice` | the nice value of its programs, -20 to 19 | 0 |
-//! | `servers` | the servers that look | all; `mirror`, `mirror_link`: those with a copy |
-//! | `addresses` | `ip`: who must answer | needed |
-//! | `answers` | `ip`: whether `all` of them must, or `any` will do | `all` |
-//! | `command` | `exec`: program and arguments | needed |
-//! | `user`, `directory` | `exec`: as whom it runs, and where | Tasuki's own |
-//! | `recovery` | `{ target, restarts, failovers, final }`, see below | needed; `mirror`, `mirror_link`: nothing |
+//! | `name` | The monitor's name | required |
+//! | `comment` | Free text | empty |
+//! | `type` | `pid`: the process of an exec resource with `wait = false` is running; `ip`: addresses answer a ping; `exec`: a command exits with 0; `mirror`, `mirror_link`: the replica and the replication link of a mirrored disk; or one of the types below | required |
+//! | `interval` | The time from the end of one check to the start of the next | `60s` |
+//! | `timeout` | The timeout of one check | `60s` |
+//! | `retries` | The number of consecutive failed checks that are tolerated before the monitor reports a failure | 0 |
+//! | `start_delay` | The time from the start of the target to the first check | `0s` |
+//! | `timing` | `always`, or `while_active` to check only while the target runs | `while_active` for `pid` and for `floating_ip` with a target; otherwise `always` |
+//! | `target` | The resource to check. Required for `pid`, `mirror`, `mirror_link`, `floating_ip` and `while_active` | none |
+//! | `nice` | The nice value of its programs, -20 to 19 | 0 |
+//! | `servers` | The servers that run the check | all; for `mirror` and `mirror_link`, those with a replica |
+//! | `addresses` | For `ip`: the addresses to ping | required |
+//! | `answers` | For `ip`: whether `all` addresses must answer, or `any` of them | `all` |
+//! | `command` | For `exec`: the program and its arguments | required |
+//! | `user` | For `exec`: the user that runs the command | Tasuki's own |
+//! | `directory` | For `exec`: the working directory | Tasuki's own |
+//! | `recovery` | `{ target, restarts, failovers, final }`; see below | required, except for `mirror` and `mirror_link` |
 //!
-//! `recovery.target` is the name of a resource or a group, or `cluster`: every group of the server
-//! that found it. It is restarted `restarts` times (default 0) on its server, then handed on
-//! `failovers` times (default 1), then `final` follows (default `none`). What an `ip` monitor finds asks for that
-//! only where another server of the group is answered.
+//! `recovery.target` is a resource, a group, or `cluster` for every group on the server where the check failed. The
+//! target is restarted `restarts` times (default 0) on its server, then failed over `failovers` times (default 1), and
+//! then the action `final` (default `none`) is taken. An `ip` monitor triggers recovery only if another server of the
+//! group can reach the addresses.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -92,7 +94,7 @@ pub(crate) fn read(section: Section<'_>) -> MonitorDraft {
     let kind = section.choice("type", &types()).map(Spanned::into_inner);
     let of_mirror = matches!(kind, Some(Type::Mirror | Type::MirrorLink));
     if of_mirror {
-        section.need("target", "target = \"…\": the mirrored disk that is watched");
+        section.need("target", "target = \"…\": the mirrored disk to check");
     } else {
         section
             .need("recovery", "recovery = { target = \"…\", restarts = 0, failovers = 1, final = \"none\" }");
@@ -100,10 +102,10 @@ pub(crate) fn read(section: Section<'_>) -> MonitorDraft {
     let time = |key, default| section.positive_duration(key).map_or(default, Spanned::into_inner);
     match kind {
         Some(Type::Pid) => {
-            section.need("target", "target = \"…\": the exec resource whose process is watched");
+            section.need("target", "target = \"…\": the exec resource whose process to watch");
         }
         Some(Type::Look(look)) if look.name == FLOATING_IP && section.get("address").is_none() => {
-            section.need("target", "target = \"…\": the floating address that is looked for");
+            section.need("target", "target = \"…\": the floating address to check");
         }
         _ => {}
     }
@@ -218,7 +220,7 @@ fn addresses(section: &Section<'_>) -> Option<Vec<std::net::IpAddr>> {
             .problem(crate::problem::Code::Missing, &value.span(), format!("{label} is empty"))
             .found("an empty list")
             .expected("at least one address")
-            .remedy("name the addresses that must answer");
+            .remedy("list the addresses to ping");
         section.reading.add(problem);
         return None;
     }

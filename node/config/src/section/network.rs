@@ -1,10 +1,10 @@
-//! `[[network]]`: a subnet that servers share.
+//! `[[network]]`: a subnet that the servers share.
 //!
 //! | key | meaning | default |
 //! |---|---|---|
-//! | `name` | its name, by which servers say their addresses on it | needed |
-//! | `subnet` | its address and prefix length: `"10.1.0.0/24"` | needed |
-//! | `use` | `public`: clients and floating addresses; `interconnect`: between servers; `mirror`: mirror data; one word or a list | needed |
+//! | `name` | The name by which servers refer to the network in `addresses` | required |
+//! | `subnet` | The address and prefix length: `"10.1.0.0/24"` | required |
+//! | `use` | One or a list of `public` (clients and floating addresses), `interconnect` (traffic between servers) and `mirror` (replication) | required |
 
 use std::net::IpAddr;
 
@@ -39,7 +39,7 @@ pub(crate) fn read(section: Section<'_>) -> NetworkDraft {
                 }
                 Err(error) => error,
             };
-            let message = format!("{} is no subnet", section.label("subnet"));
+            let message = format!("{} is not a valid subnet", section.label("subnet"));
             let problem = section
                 .reading
                 .problem(Code::BadAddress, &text.span(), message)
@@ -66,11 +66,11 @@ fn link_local(section: &Section<'_>, subnet: Subnet, text: &Name) {
         .problem(
             Code::LinkLocal,
             &text.span(),
-            format!("{} is link-local: servers do not reach each other there", section.label("subnet")),
+            format!("{} is link-local: servers cannot reach each other on it", section.label("subnet")),
         )
-        .found(format!("`{subnet}`, which every interface has"))
-        .expected("a subnet of this network alone")
-        .remedy("give the servers addresses of a private subnet, such as \"fd00:1::/64\", and name that");
+        .found(format!("`{subnet}`, which exists on every interface"))
+        .expected("a subnet specific to this network")
+        .remedy("give the servers addresses in a private subnet, such as \"fd00:1::/64\", and use that");
     section.reading.add(problem);
 }
 

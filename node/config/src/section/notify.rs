@@ -1,34 +1,35 @@
-//! `[notify]`: who is told of alerts, by mail, by a request to a web server, and by programs. Nobody is, by default.
+//! `[notify]`: alert notifications by mail, by webhook and through programs. All are off by default.
 //!
 //! | key | meaning | default |
 //! |---|---|---|
-//! | `mail`, `webhook`, `programs` | a section each: `[notify.mail]`, `[notify.webhook]`, `[notify.programs]` | nobody is told |
+//! | `mail`, `webhook`, `programs` | One section each: `[notify.mail]`, `[notify.webhook]`, `[notify.programs]` | off |
 //!
 //! | key of all three | meaning | default |
 //! |---|---|---|
-//! | `level` | `info`, `warning` or `error`: every alert that matters so much, or more | see `kinds` |
-//! | `kinds` | alerts of these kinds, one word or a list | what the table in [alerts.md](alerts.md) says |
+//! | `level` | Sends every alert of this severity or higher: `info`, `warning` or `error` | see `kinds` |
+//! | `kinds` | Sends alerts of these kinds, one or a list | see the table in [alerts.md](alerts.md) |
 //!
 //! | key of `[notify.mail]` | meaning | default |
 //! |---|---|---|
-//! | `server`, `port` | the mail server | needed; 587, or 465 with `tls = "always"`, or 25 with `tls = "never"` |
-//! | `tls` | `starttls` begins as plain text and goes on encrypted; `always`, `never` | `starttls` |
-//! | `ca` | a file with certificates of authorities, instead of the system's own | none |
-//! | `from` | the sender | needed |
-//! | `to` | who gets them, one address or a list | needed |
-//! | `user`, `password_file` | the log-in, and a file on every server whose first line is the password | no log-in |
+//! | `server` | The SMTP server | required |
+//! | `port` | Its port | 587; 465 with `tls = "always"`; 25 with `tls = "never"` |
+//! | `tls` | `starttls`, `always` (implicit TLS) or `never` | `starttls` |
+//! | `ca` | A file of CA certificates to use instead of the system's | none |
+//! | `from` | The sender's address | required |
+//! | `to` | The recipients, one address or a list | required |
+//! | `user`, `password_file` | The login name, and a file on every server with the password on its first line | no login |
 //!
 //! | key of `[notify.webhook]` | meaning | default |
 //! |---|---|---|
-//! | `url` | where the alerts go, with `POST` as JSON | needed, or `url_file` |
-//! | `url_file` | a file on every server whose first line is the `url`, where that is secret | none |
-//! | `ca` | a file with certificates of authorities, instead of the system's own | none |
+//! | `url` | The URL to `POST` alerts to, as JSON | required, unless `url_file` is set |
+//! | `url_file` | For a secret URL: a file on every server with the URL on its first line | none |
+//! | `ca` | A file of CA certificates to use instead of the system's | none |
 //!
 //! | key of `[notify.programs]` | meaning | default |
 //! |---|---|---|
-//! | `run` | programs that are on every server, one path or a list | needed |
-//! | `recipients` | each program runs once for each of these, one word or a list | once |
-//! | `user` | runs as this user | Tasuki's own |
+//! | `run` | The programs, one path or a list; they must exist on every server | required |
+//! | `recipients` | Each program runs once for each of these, one word or a list | one run |
+//! | `user` | The user that runs the programs | Tasuki's own |
 
 use std::{
     net::IpAddr,
@@ -81,7 +82,7 @@ fn mail(section: Section<'_>) -> Option<MailNotice> {
         let letter = |char: char| char.is_ascii_alphanumeric() || "-_.".contains(char);
         text.parse::<IpAddr>().is_ok() || (!text.is_empty() && text.chars().all(letter))
     };
-    let server = right(&section, "server", section.string("server"), "a name or an address", host);
+    let server = right(&section, "server", section.string("server"), "a host name or an IP address", host);
     let address = "an address such as \"operators@example.com\"";
     let from = right(&section, "from", section.string("from"), address, is_mailbox);
     let to: Option<Vec<String>> =
@@ -89,7 +90,7 @@ fn mail(section: Section<'_>) -> Option<MailNotice> {
             all.into_iter().map(|one| right(&section, "to", Some(one), address, is_mailbox)).collect()
         });
     if to.as_ref().is_some_and(Vec::is_empty) {
-        refuse(&section, "to", "names nobody", address, "add who should be told");
+        refuse(&section, "to", "is empty", address, "add a recipient");
     }
     let (user, password_file) = (section.string("user"), place(&section, "password_file"));
     let tls = section.choice("tls", &TLS).map(Spanned::into_inner).unwrap_or_default();
@@ -99,19 +100,13 @@ fn mail(section: Section<'_>) -> Option<MailNotice> {
         refuse(
             &section,
             has,
-            "is of no use by itself",
+            "cannot be used alone",
             &format!("`{lacks}` as well"),
             &format!("add `{lacks}`"),
         );
     } else if user.is_some() && tls == MailTls::Never {
-        let remedy = "take `tls` out, or `user` and `password_file`";
-        refuse(
-            &section,
-            "user",
-            "would go over the network with its password for all to read",
-            "TLS",
-            remedy,
-        );
+        let remedy = "remove `tls`, or remove `user` and `password_file`";
+        refuse(&section, "user", "would send its password unencrypted", "TLS", remedy);
     }
     let port = section.integer("port", 1..=u32::from(u16::MAX));
     let port = port.and_then(|port| u16::try_from(port.into_inner()).ok());
@@ -138,18 +133,18 @@ fn webhook(section: Section<'_>) -> Option<WebhookNotice> {
         host.is_some_and(|host| !host.is_empty() && !host.contains('@'))
             && url.chars().all(|char| char.is_ascii_graphic())
     };
-    let expected = "an address such as \"https://example.com/alerts\"";
+    let expected = "a URL such as \"https://example.com/alerts\"";
     let url = right(&section, "url", section.string("url"), expected, is_url);
     let url_file = place(&section, "url_file");
     match (section.writes("url"), section.writes("url_file")) {
         (false, false) => section.need("url", "url = \"https://example.com/alerts\""),
         (true, true) => {
-            refuse(&section, "url_file", "says what `url` says too", "one of them", "take one of them out");
+            refuse(&section, "url_file", "conflicts with `url`", "one of them", "remove one of them");
         }
         _ => {}
     }
     if section.writes("ca") && url.as_ref().is_some_and(|url| url.starts_with("http://")) {
-        refuse(&section, "ca", "is never used: `url` begins with `http://`", "`https://`", "take `ca` out");
+        refuse(&section, "ca", "is never used: `url` begins with `http://`", "`https://`", "remove `ca`");
     }
     let notice = WebhookNotice { url, url_file, ca: place(&section, "ca"), wanted: wanted(&section) };
     section.finish();
@@ -177,7 +172,7 @@ fn programs(section: Section<'_>) -> Option<ProgramNotice> {
     (!notice.run.is_empty()).then_some(notice)
 }
 
-const WHOLE_PATH: &str = "a path from the root, which is the same on every server";
+const WHOLE_PATH: &str = "an absolute path, the same on every server";
 
 fn is_whole(path: &str) -> bool {
     Path::new(path).is_absolute() && !path.chars().any(char::is_control)
@@ -208,7 +203,7 @@ fn right(
     }
     let problem = section
         .reading
-        .problem(Code::BadValue, &text.span(), format!("{} cannot be used", section.label(key)))
+        .problem(Code::BadValue, &text.span(), format!("{} is invalid", section.label(key)))
         .found(format!("{:?}", text.get_ref()))
         .expected(expected)
         .remedy(format!("write {expected}"));

@@ -1,18 +1,17 @@
-//! What follows a failure: the keys that resources of every type share.
+//! Failure handling: these keys apply to resources of every type.
 //!
-//! | key | meaning | default | because |
+//! | key | meaning | default | reason for the default |
 //! |---|---|---|---|
-//! | `on_start_failure.retries`, `restart_attempts` | more tries on the same server | 2 | a restart in place interrupts least, and a second crash within a minute is no reason to move yet |
-//! | … of a floating address | | 5 | an address that is not free now may be in a moment |
-//! | `on_start_failure.failovers` | then so often a server may hand it on | 1 | every server has its turn |
-//! | `on_start_failure.final` | and then | `none` | what fails everywhere is not mended by taking servers away; it is tried again after a pause |
-//! | `on_stop_failure` | `{ retries, final }` | 0, `stop` | what does not stop could run twice |
-//! | `uptime_threshold` | online for this long, its counters start again | `1m` | by then a start has shown that it holds |
-//! | `failure_threshold` | so many failures within the interval, and it is given up for good; 0: never; at most 20 | 0 | nothing is given up that can pass |
-//! | `failure_interval` | the interval; `0s` counts nothing | `0s` | |
+//! | `on_start_failure.retries`, `restart_attempts` | The number of retries on the same server | 2; 5 for a floating address | A local restart is the shortest interruption, and an address that is in use may soon be free |
+//! | `on_start_failure.failovers` | The number of failovers from each server once the retries are used up | 1 | Every server gets one turn |
+//! | `on_start_failure.final` | The final action once the failovers are used up | `none` | Stopping servers does not repair a resource that fails everywhere; it is retried after a pause |
+//! | `on_stop_failure` | `{ retries, final }` for a failed stop | 0, `stop` | A resource that does not stop could run twice |
+//! | `uptime_threshold` | The time online after which the failure counters are reset | `1m` | By then the start has proved stable |
+//! | `failure_threshold` | The number of failures within `failure_interval` after which the resource stays stopped; at most 20, 0 for no limit | 0 | A failure may be temporary |
+//! | `failure_interval` | The window for `failure_threshold`; `0s` disables counting | `0s` | |
 //!
-//! Final actions: `none`, `stop` (Tasuki on this server, with all that it runs), `stop_and_reboot`,
-//! `stop_and_power_off`, `reset` (the machine at once, without stopping anything first).
+//! The final actions are `none`, `stop` (stops Tasuki and all resources on the server), `stop_and_reboot`,
+//! `stop_and_power_off`, and `reset` (resets the machine at once, without stopping anything).
 
 use std::time::Duration;
 
@@ -91,13 +90,13 @@ fn start_failure(section: &Section<'_>, is_address: bool) -> StartFailurePolicy 
         if let (Some(attempts), Some(retries)) = (&attempts, &retries)
             && section.writes("restart_attempts")
         {
-            let message = format!("{} says twice how often a start is tried again", section.what);
+            let message = format!("{} sets the number of start retries twice", section.what);
             let problem = section
                 .reading
                 .problem(Code::BadValue, &attempts.span(), message)
                 .found(format!("restart_attempts = {}, retries = {}", attempts.get_ref(), retries.get_ref()))
-                .expected("one of the two: they mean the same")
-                .remedy("take one of them out");
+                .expected("one of the two: they are equivalent")
+                .remedy("remove one of them");
             section.reading.add(problem);
         }
         policy.retries = retries.map_or(policy.retries, Spanned::into_inner);

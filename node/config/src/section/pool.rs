@@ -1,16 +1,16 @@
-//! `[[pool]]`: servers that serve some work, at least and at most so many of them.
+//! `[[pool]]`: a server pool, with a minimum and a maximum size.
 //!
 //! | key | meaning | default |
 //! |---|---|---|
-//! | `name` | the pool's name | needed |
-//! | `comment` | for people | empty |
-//! | `min` | filled up to this many servers before less important pools get more | 0 |
-//! | `max` | never has more than this; absent: no limit | no limit |
-//! | `importance` | 0 to 1000; the more important pool is filled first | 0 |
-//! | `servers` | only these may be in it; absent: any | any |
+//! | `name` | The pool's name | required |
+//! | `comment` | Free text | empty |
+//! | `min` | The pool gets this many servers before less important pools get any more | 0 |
+//! | `max` | The maximum number of servers | no limit |
+//! | `importance` | 0 to 1000; more important pools are filled first | 0 |
+//! | `servers` | The servers that may join the pool | any |
 //!
-//! Servers in no pool are in `Free`; those that resources keep for themselves by name are in
-//! `Generic`. These two exist without being written.
+//! Two pools are predefined. `Free` holds the servers that are in no pool, and `Generic` those that resources reserve by
+//! name.
 
 use toml::Spanned;
 

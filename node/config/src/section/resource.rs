@@ -1,12 +1,11 @@
-//! `[[group.resource]]`: one managed thing inside a group; the keys that all types share.
+//! `[[group.resource]]`: a member of a group. It also has the keys of its type and those of `policies`.
 //!
 //! | key | meaning | default |
 //! |---|---|---|
-//! | `name`, `comment` | the name is unique in the cluster | name needed |
-//! | `type` | `exec`, `floating_ip`, `scan_vip`, `scan_listener`, `route`, `mirror_disk`, `disk`, `systemd`, `script`, `ocf:PROVIDER:AGENT`, `promoted`, `application`, `cluster_resource`, or a `[[type]]` based on one of them | needed |
-//! | `depends_on` | the members of its group that must be online before it | floating addresses before disks before programs |
-//! | | what follows a failure: see `policies` | |
-//! | | keys of the type: see `exec`, `floating_ip`, `mirror_disk`, `disk`, `systemd`, `script`, `ocf`, `promoted`, `route`, and the attributes of the `[[type]]` | |
+//! | `name` | The resource's name, unique in the cluster | required |
+//! | `comment` | Free text | empty |
+//! | `type` | `exec`, `floating_ip`, `scan_vip`, `scan_listener`, `route`, `mirror_disk`, `disk`, `systemd`, `script`, `ocf:PROVIDER:AGENT`, `promoted`, `application`, `cluster_resource`, or a `[[type]]` based on one of them | required |
+//! | `depends_on` | The members of the same group that must be online first | floating addresses, then disks, then programs |
 
 use std::collections::BTreeMap;
 
@@ -49,13 +48,13 @@ pub(crate) fn read<'a>(mut section: Section<'a>, types: &Types<'a>) -> ResourceD
         let local = known.local;
         if local {
             let message = format!("{} would run on every server, but its group runs on one", section.what);
-            refuse_type(&section, &known.name, message, "make it a [[resource]] of its own");
+            refuse_type(&section, &known.name, message, "define it as a standalone [[resource]]");
         }
         let at_home = known.of.name == VIP;
         if at_home {
-            let message = format!("{} has a home of its own, and so has its group", section.what);
+            let message = format!("{} has its own home server, so it cannot be in a group", section.what);
             let remedy =
-                "make it a [[resource]] of its own, or a `floating_ip`, which goes where the group goes";
+                "define it as a standalone [[resource]], or use a `floating_ip`, which moves with the group";
             refuse_type(&section, &known.name, message, remedy);
         }
         !local && !at_home
@@ -63,8 +62,8 @@ pub(crate) fn read<'a>(mut section: Section<'a>, types: &Types<'a>) -> ResourceD
     let mut draft = common(&section, known.as_ref());
     draft.depends_on = section.list("depends_on", "a list of resource names, such as [\"database\"]");
     for key in OF_THE_GROUP {
-        let message = format!("`{key}` is nothing that {} can have by itself", section.what);
-        section.refuse(key, message, "a key of a [[group.resource]]", "give it to the [[group]]");
+        let message = format!("`{key}` cannot be set on {}, which is a member of a group", section.what);
+        section.refuse(key, message, "a key of a [[group.resource]]", "set it on the [[group]]");
     }
     match known {
         None => section.finish_missing(),
@@ -80,7 +79,8 @@ pub(crate) fn begin<'a>(section: &mut Section<'a>, types: &Types<'a>, example: &
     section.need("type", example);
     let name = section.string("type")?;
     if name.get_ref() == ROOT {
-        let message = format!("{} has a type that only other types are made from", section.what);
+        let message =
+            format!("{} has an abstract type, which serves only as the base of other types", section.what);
         let remedy = "use `exec` for a program, `floating_ip` for an address, `local_resource` for a program on \
                       every server";
         refuse_type(section, &name, message, remedy);
@@ -88,7 +88,7 @@ pub(crate) fn begin<'a>(section: &mut Section<'a>, types: &Types<'a>, example: &
     }
     if name.get_ref().starts_with("ocf:") {
         if OcfAgent::of(name.get_ref()).is_none() {
-            let message = format!("{} has a type that names no agent", section.what);
+            let message = format!("{} has an invalid OCF agent name", section.what);
             refuse_type(section, &name, message, "write ocf:PROVIDER:AGENT, such as `ocf:heartbeat:IPaddr2`");
             return None;
         }
@@ -98,7 +98,7 @@ pub(crate) fn begin<'a>(section: &mut Section<'a>, types: &Types<'a>, example: &
     }
     let known = types.find(&name)?;
     if known.of.name == OCF && OcfAgent::of(name.get_ref()).is_none() {
-        let message = format!("{} does not say which agent runs it", section.what);
+        let message = format!("{} does not name its OCF agent", section.what);
         refuse_type(section, &name, message, "write ocf:PROVIDER:AGENT, such as `ocf:heartbeat:IPaddr2`");
         return None;
     }
@@ -115,7 +115,7 @@ pub(crate) fn refuse_type(section: &Section<'_>, name: &Name, message: String, r
         .reading
         .problem(Code::BadType, &name.span(), message)
         .found(format!("`{}`", name.get_ref()))
-        .expected("a type that a resource can have here")
+        .expected("a resource type that is allowed here")
         .remedy(remedy);
     section.reading.add(problem);
 }

@@ -1,27 +1,28 @@
-//! `[[type]]`: a resource type of the user's own, with the attributes that it adds to its base.
+//! `[[type]]`: a user-defined resource type, which adds attributes to its base type.
 //!
 //! ```toml
 //! [[type]]
 //! name = "web_service"
 //! base = "cluster_resource"
-//! attributes.port = { kind = "integer", default = 80, min = 1, max = 65535, comment = "where it listens" }
+//! attributes.port = { kind = "integer", default = 80, min = 1, max = 65535, comment = "the listening port" }
 //! attributes.site = { kind = "string", required = true }
 //! attributes.check_interval = { kind = "duration", default = "10s" }
 //! ```
 //!
 //! | key | meaning | default |
 //! |---|---|---|
-//! | `name`, `comment` | | name needed |
-//! | `base` | the type that it inherits from | needed |
-//! | `attributes.NAME` | an attribute that it adds; or, of a name that its base has, another default | none |
+//! | `name` | The type's name | required |
+//! | `comment` | Free text | empty |
+//! | `base` | The type that it inherits from | required |
+//! | `attributes.NAME` | A new attribute, or a new default for an inherited one | none |
 //!
 //! | key of an attribute | meaning | default |
 //! |---|---|---|
-//! | `kind` | `string`, `integer`, `boolean` or `duration` | needed |
-//! | `default` | its value where a resource gives none | none |
-//! | `required` | a resource must give it | `false` |
-//! | `min`, `max` | bounds of integers and durations | none |
-//! | `comment` | for people | empty |
+//! | `kind` | One of `string`, `integer`, `boolean` and `duration` | required |
+//! | `default` | The value for resources that do not set it | none |
+//! | `required` | Whether every resource must set it | `false` |
+//! | `min`, `max` | The bounds of an integer or a duration | none |
+//! | `comment` | Free text | empty |
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -73,9 +74,9 @@ fn read<'a>(section: Section<'a>, defaults: &mut Defaults<'a>) -> TypeDraft {
             if keys::is_extra(attribute.get_ref()) {
                 let problem = section
                     .reading
-                    .problem(Code::BadName, &attribute.span(), format!("{} cannot be called that", own.what))
+                    .problem(Code::BadName, &attribute.span(), format!("{} has a reserved name", own.what))
                     .found(format!("`{}`", attribute.get_ref()))
-                    .expected("a name that means nothing else in a resource")
+                    .expected("a name that is not already a resource key")
                     .remedy("rename it");
                 section.reading.add(problem);
                 continue;
@@ -108,14 +109,13 @@ fn read_attribute(section: Section<'_>, name: Name) -> Option<AttributeDraft> {
     let range = range(&section, kind);
     let default = value(&section, "default", kind, None);
     if let Some(default) = default.as_ref().filter(|_| required) {
-        let message =
-            format!("{} must be given by every resource, so its default is never used", section.what);
+        let message = format!("{} is required, so its default is never used", section.what);
         let problem = section
             .reading
             .problem(Code::BadValue, &default.span(), message)
             .found("`required = true` with a `default`")
             .expected("one of the two")
-            .remedy("take one of the two out");
+            .remedy("remove one of the two");
         section.reading.add(problem);
     }
     let draft = AttributeDraft {

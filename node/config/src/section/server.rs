@@ -1,13 +1,13 @@
-//! `[[server]]`: a member machine.
+//! `[[server]]`: a member of the cluster.
 //!
 //! | key | meaning | default |
 //! |---|---|---|
-//! | `name` | the machine's host name, without its domain | needed |
-//! | `comment` | for people | empty |
-//! | `addresses` | its address on each network: `{ NETWORK = "ADDRESS" }` | needed |
-//! | `number` | the lower number wins where all else is equal, 1 to 999 | its place in the file |
-//! | `domain` | what it may be lost together with: a rack, a site; votes are spread over these | its own |
-//! | `fence` | the fencing devices that end it, see `[[fence]]` | that of `[cluster]` |
+//! | `name` | The machine's host name, without its domain | required |
+//! | `comment` | Free text | empty |
+//! | `addresses` | The server's address on each network: `{ NETWORK = "ADDRESS" }` | required |
+//! | `number` | 1 to 999; the lower number wins if all else is equal | the previous server's number plus 1 |
+//! | `domain` | The failure domain, such as a rack or a site. Votes are spread across domains | its own |
+//! | `fence` | The server's fencing devices; see `[[fence]]` | `fence` of `[cluster]` |
 
 use std::net::IpAddr;
 
@@ -90,7 +90,7 @@ pub(crate) fn address(
 pub(crate) fn bad_address(section: &Section<'_>, text: &Name, label: &str, remedy: String) {
     let problem = section
         .reading
-        .problem(Code::BadAddress, &text.span(), format!("{label} is no address"))
+        .problem(Code::BadAddress, &text.span(), format!("{label} is not a valid address"))
         .found(format!("`{}`", text.get_ref()))
         .expected("an IPv4 address such as \"10.1.0.85\" or an IPv6 address such as \"fd00::85\"")
         .remedy(remedy);

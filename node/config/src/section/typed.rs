@@ -116,19 +116,19 @@ fn parameters(section: &Section<'_>, key: &str) -> Vec<(String, Value)> {
         let wanted = if word.is_empty() || !word.chars().all(plain) {
             "a name of letters, digits and `_`"
         } else if word.starts_with("CRM_meta") {
-            "a parameter of the agent's own"
+            "a name that does not begin with `CRM_meta`"
         } else if matches!(&value, Value::String(text) if text.contains('\0')) {
-            "a text without a zero byte"
+            "a string without a NUL byte"
         } else {
             found.push((format!("{PARAMETER}{word}"), value));
             continue;
         };
         let problem = section
             .reading
-            .problem(Code::BadValue, &name.span(), format!("{label} cannot be told to an agent"))
+            .problem(Code::BadValue, &name.span(), format!("{label} cannot be passed to an agent"))
             .found(format!("`{word}`"))
             .expected(wanted)
-            .remedy("take it out, or correct it: `tasuki type show` with the resource's type lists the parameters");
+            .remedy("remove or correct it: `tasuki type show` with the resource's type lists the parameters");
         section.reading.add(problem);
     }
     found

@@ -164,14 +164,17 @@ fn report(
         // Two names of one kind: reported with those of all other kinds.
         TypeFault::Case(other) if types::find(other.as_str()).is_none() => return,
         TypeFault::BuiltIn | TypeFault::Case(_) => {
-            (draft.name.as_ref().map(Spanned::span), "a name of its own".to_owned())
+            (draft.name.as_ref().map(Spanned::span), "a unique name".to_owned())
         }
         TypeFault::NoBase { .. } => (draft.base.as_ref().map(Spanned::span), names),
-        TypeFault::Circle { .. } => {
-            (draft.base.as_ref().map(Spanned::span), "a way that ends at a built-in type".to_owned())
-        }
+        TypeFault::Circle { .. } => (
+            draft.base.as_ref().map(Spanned::span),
+            "a chain of base types that ends at a built-in type".to_owned(),
+        ),
         TypeFault::Default(fault) => (own.and_then(|own| own.default.clone()), fault.expected()),
-        _ => (own.map(|own| own.name.span()), "an attribute that goes with those of its base".to_owned()),
+        _ => {
+            (own.map(|own| own.name.span()), "an attribute compatible with those of its base type".to_owned())
+        }
     };
     let Some(place) = place else { return };
     let subject = match attribute {

@@ -1,13 +1,14 @@
-//! `[[monitor]]` with `type = "user_space"`: what guards do when a server hangs.
+//! `[[monitor]]` with `type = "user_space"`: the guard's reaction to a hung server.
 //!
-//! This monitor is there without being configured: `tasuki monitor status userw` shows it. What it says can also stand
-//! in `[cluster]`, as `on_hang` and `timing.watchdog`.
+//! This monitor always exists; `tasuki monitor status userw` shows it. Its settings are the same as `on_hang` and
+//! `timing.watchdog` of `[cluster]`, and each may be set in only one of the two places.
 //!
 //! | key | meaning | default |
 //! |---|---|---|
-//! | `name`, `comment` | it is called `userw` | name needed |
-//! | `action` | a server on which Tasuki itself hangs: all that it runs is killed (`stop`), or its machine is reset (`reset`) | `stop` |
-//! | `timeout` | the time-out of the servers' watchdogs, which reset a machine that hangs as a whole | no watchdog |
+//! | `name` | Must be `userw` | required |
+//! | `comment` | Free text | empty |
+//! | `action` | The action when Tasuki hangs on a server: `stop` kills all its resources, `reset` resets the machine | `stop` |
+//! | `timeout` | The timeout of the servers' watchdogs, which reset a machine that hangs completely | no watchdog |
 
 use std::time::Duration;
 
@@ -44,7 +45,7 @@ pub(crate) fn take<'a>(monitors: Vec<Section<'a>>) -> (UserSpace, Vec<Section<'a
                 .problem(Code::DuplicateName, &place, "there are two monitors of type `user_space`")
                 .found("a second one")
                 .expected("one, for all servers")
-                .remedy("take one of the two out");
+                .remedy("remove one of the two");
             reading.add(problem);
         }
         found.get_or_insert(read);
@@ -57,10 +58,10 @@ fn read(section: Section<'_>) -> UserSpace {
     if let Some(name) = section.string("name").filter(|name| name.get_ref() != NAME) {
         let problem = section
             .reading
-            .problem(Code::BadMonitor, &name.span(), "the monitor of type `user_space` has a name already")
+            .problem(Code::BadMonitor, &name.span(), "the monitor of type `user_space` has a fixed name")
             .found(format!("`{}`", name.get_ref()))
             .expected(format!("name = \"{NAME}\""))
-            .remedy(format!("call it `{NAME}`"));
+            .remedy(format!("name it `{NAME}`"));
         section.reading.add(problem);
     }
     section.comment();
@@ -78,13 +79,13 @@ pub(super) fn either<T>(
 ) -> Option<T> {
     let place: Option<Span> = own.as_ref().and(theirs.as_ref()).map(Spanned::span);
     if let Some(place) = place {
-        let message = format!("the monitor `{NAME}` says what `{key}` of {} says already", cluster.what);
+        let message = format!("the monitor `{NAME}` and `{key}` of {} set the same value", cluster.what);
         let problem = cluster
             .reading
             .problem(Code::DuplicateName, &place, message)
             .found("both")
             .expected("one of the two")
-            .remedy("take one of the two out");
+            .remedy("remove one of the two");
         cluster.reading.add(problem);
     }
     own.or(theirs.map(Spanned::into_inner))

@@ -1,12 +1,11 @@
-//! `[votes]`: voting files and the tie-break of two servers; and the short form `voting_file` of
-//! `[cluster]`.
+//! `[votes]`: voting files, and the tie-break that decides which of two servers continues alone.
 //!
 //! | key | meaning | default |
 //! |---|---|---|
-//! | `files` | voting files on storage that the servers share: an odd number | none |
-//! | `tie_break` | `none`, `witness`, `voting_files`, `fence`, `unsafe_ping` | what there is: a witness, else voting files |
-//! | `disk_timeout` | a voting file that does not answer for so long is lost | 200s |
-//! | `addresses` | for `unsafe_ping`: who must answer | needed there |
+//! | `files` | An odd number of voting files on shared storage | none |
+//! | `tie_break` | One of `none`, `witness`, `voting_files`, `fence` and `unsafe_ping` | the witness, or else the voting files |
+//! | `disk_timeout` | A voting file that does not respond for this long counts as lost | `200s` |
+//! | `addresses` | For `unsafe_ping`: the addresses that a server must reach | required for `unsafe_ping` |
 
 use std::{
     net::IpAddr,
@@ -42,12 +41,15 @@ pub(crate) fn read(mut section: Section<'_>) -> VotesDraft {
     let mut addresses = Vec::new();
     let pings = tie_break.as_ref().is_some_and(|word| *word.get_ref() == TieBreakWord::UnsafePing);
     if pings {
-        section.need("addresses", "addresses = [\"10.1.0.1\"]: who must answer for a server to go on");
+        section.need(
+            "addresses",
+            "addresses = [\"10.1.0.1\"]: the addresses that a server must reach to continue alone",
+        );
         addresses = read_addresses(&section);
     } else {
         let message =
-            format!("{} has `addresses`, which only the tie-break \"unsafe_ping\" asks", section.what);
-        section.refuse("addresses", message, "tie_break = \"unsafe_ping\"", "take `addresses` out");
+            format!("{} has `addresses`, which only the tie-break \"unsafe_ping\" uses", section.what);
+        section.refuse("addresses", message, "tie_break = \"unsafe_ping\"", "remove `addresses`");
     }
     let draft = VotesDraft {
         files: files.into_iter().filter_map(|file| place(&section, "files", file)).collect(),
@@ -73,14 +75,10 @@ fn place(section: &Section<'_>, key: &str, file: Spanned<String>) -> Option<Span
     }
     let problem = section
         .reading
-        .problem(
-            Code::BadVotingFile,
-            &file.span(),
-            format!("{} is no place that every server finds", section.label(key)),
-        )
+        .problem(Code::BadVotingFile, &file.span(), format!("{} is not an absolute path", section.label(key)))
         .found(format!("`{}`", file.get_ref()))
-        .expected("a path from the root, such as \"/dev/sdc1\" or \"/shared/vote\"")
-        .remedy("write the whole path, beginning with /");
+        .expected("an absolute path, such as \"/dev/sdc1\" or \"/shared/vote\"")
+        .remedy("use an absolute path, beginning with /");
     section.reading.add(problem);
     None
 }
@@ -91,7 +89,7 @@ fn read_addresses(section: &Section<'_>) -> Vec<Spanned<IpAddr>> {
     for text in &texts {
         match parse_address(text.get_ref()) {
             Ok(address) => addresses.push(Spanned::new(text.span(), address)),
-            Err(remedy) => bad_address(section, text, "an address that must answer", remedy),
+            Err(remedy) => bad_address(section, text, "an address to ping", remedy),
         }
     }
     addresses

@@ -1,10 +1,10 @@
-//! `[web]`: the web manager on every server, and a floating address for it. That is the group `WebManager`, made by
-//! itself, which may run on every server.
+//! `[web]`: a floating address for the web manager, which runs on every server. This creates the group `WebManager`,
+//! which may run on any server.
 //!
 //! | key | meaning | default |
 //! |---|---|---|
-//! | `floating_ip` | the address: `"ADDRESS"`, or `"ADDRESS%DEVICE"` for a certain interface | needed |
-//! | `port` | where it answers; another port is said to each server by `TASUKI_WEB` | 29003 |
+//! | `floating_ip` | `"ADDRESS"`, or `"ADDRESS%DEVICE"` for a specific interface | required |
+//! | `port` | Only 29003 is accepted here; to use another port, set `TASUKI_WEB` on each server | 29003 |
 
 use std::net::IpAddr;
 
@@ -34,15 +34,15 @@ pub(crate) struct WebDraft {
 
 pub(crate) fn read(mut section: Section<'_>) -> Option<WebDraft> {
     section.what = "[web]".to_owned();
-    section.need("floating_ip", "floating_ip = \"ADDRESS\": a free address of a public network");
+    section.need("floating_ip", "floating_ip = \"ADDRESS\": an unused address in a public network");
     let address = section.string("floating_ip");
     let (address, device) =
         address.map_or((None, None), |text| split(&section, &text, &section.label("floating_ip")));
     if let Some(port) = section.integer("port", 1..=65535).filter(|port| *port.get_ref() != PORT) {
         let other = port.get_ref();
         let remedy =
-            format!("take `port` out, and set TASUKI_WEB={other} in /etc/default/tasuki on every server");
-        unsupported(section.reading, &port.span(), "another port of the web manager in this file", &remedy);
+            format!("remove `port`, and set TASUKI_WEB={other} in /etc/default/tasuki on every server");
+        unsupported(section.reading, &port.span(), "changing the web manager's port in this file", &remedy);
     }
     section.finish();
     Some(WebDraft { address: address?, device })

@@ -1,13 +1,13 @@
-//! `[[witness]]`: a member that runs no groups, and the short form `witness` of `[cluster]`.
+//! `[[witness]]`: a member that runs no groups and only takes part in quorum (a quorum device).
 //!
 //! | key | meaning | default |
 //! |---|---|---|
-//! | `name` | its name among the servers | needed |
-//! | `comment` | for people | empty |
-//! | `address`, `addresses` | where it answers; need not be on a network of the cluster | needed |
-//! | `port` | TCP port of its service, and UDP port of its heartbeats | 29004 |
-//! | `kind` | `voter`: votes in Raft; `register`: keeps the tie-break record of two servers | by the number of servers |
-//! | `domain` | what it may be lost together with | its own |
+//! | `name` | A name that no server has | required |
+//! | `comment` | Free text | empty |
+//! | `address`, `addresses` | The witness's addresses, which need not be in a network of the cluster | required |
+//! | `port` | The TCP port of its service and the UDP port of its heartbeats | 29004 |
+//! | `kind` | `voter`: votes in Raft; `register`: stores the tie-break record of two servers | depends on the number of servers |
+//! | `domain` | The failure domain | its own |
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -67,7 +67,7 @@ fn addresses(section: &Section<'_>) -> (Vec<Spanned<IpAddr>>, bool) {
             )
             .found("both keys")
             .expected("one of them")
-            .remedy("put every address into `addresses`, and take `address` out");
+            .remedy("list all addresses in `addresses`, and remove `address`");
         section.reading.add(problem);
     }
     if texts.is_empty() {
@@ -112,7 +112,7 @@ pub(crate) fn short(section: &Section<'_>) -> Option<WitnessDraft> {
             let remedy = match (bare, parse_address(place)) {
                 (_, Ok(address)) => return Some(draft(Some(Spanned::new(text.span(), address)), span)),
                 (Some(host), Err(_)) if parse_address(host).is_ok() => {
-                    "give it a port from 1 to 65535, such as \":29004\", behind the address".to_owned()
+                    "append a port from 1 to 65535 to the address, such as \":29004\"".to_owned()
                 }
                 (Some(host), Err(other)) => parse_address(host).err().unwrap_or(other),
                 (None, Err(remedy)) => remedy,

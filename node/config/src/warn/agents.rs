@@ -45,17 +45,17 @@ pub(super) fn slow_stops(reading: &Reading, draft: &Draft) -> Option<Problem> {
     let names: Vec<&str> = slow.iter().map(|(name, _)| name.get_ref().as_str()).collect();
     let budget = format_duration(budget);
     let message = format!(
-        "a server that is cut off has {budget} to stop {}, and an agent takes longer: its watchdog would reset the \
-         machine",
+        "an isolated server has {budget} to stop {}, but an OCF agent takes longer: the watchdog \
+         would reset the machine",
         names.join(", ")
     );
     Some(
         reading
             .problem(Code::SlowAgent, &place.span(), message)
             .found(format!("guard_budget = \"{budget}\""))
-            .expected("as long as the agents' `stop` takes: a second, or more")
+            .expected("enough time for the agents' `stop`: a second or more")
             .remedy(
-                "set timing = { guard_budget = \"5s\" } in [cluster]; a takeover then waits so much longer",
+                "set timing = { guard_budget = \"5s\" } in [cluster]; this delays every failover by as much",
             ),
     )
 }

@@ -18,12 +18,14 @@ pub fn limits_warning(config: &ClusterConfig, lacks: &[&str]) -> Option<Problem>
     if names.is_empty() {
         return None;
     }
-    let message =
-        format!("this machine cannot hold {} to its limits: it would run without", names.join(", "));
+    let message = format!(
+        "this machine cannot enforce the limits of {}, which would run without them",
+        names.join(", ")
+    );
     Some(
         Problem::nowhere(Code::CannotLimit, "", message)
-            .found(format!("control groups (version 2) without the controller {}", lacks.join(" and ")))
+            .found(format!("cgroup v2 without the controller {}", lacks.join(" and ")))
             .expected("the unified hierarchy, with the controllers `memory` and `cpu`")
-            .remedy("boot with systemd.unified_cgroup_hierarchy=1, or take `limits` out"),
+            .remedy("boot with systemd.unified_cgroup_hierarchy=1, or remove `limits`"),
     )
 }

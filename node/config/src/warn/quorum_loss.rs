@@ -18,27 +18,28 @@ pub(super) fn read_only(reading: &Reading, group: &GroupDraft) -> Vec<Problem> {
     let marked: Vec<_> = marked.collect();
     if reads_on && marked.is_empty() {
         let Some(policy) = policy else { return Vec::new() };
-        let message = format!("nothing of {} goes on without a lease: no resource only reads", group.label());
+        let message =
+            format!("no resource of {} keeps running without a lease: none is read-only", group.label());
         return vec![
             reading
                 .problem(Code::ReadOnlyMismatch, &policy.span(), message)
                 .found("on_quorum_loss = \"read_only\", and nothing marked `read_only`")
-                .expected("`read_only = true` on what only reads")
-                .remedy("mark it, or take `on_quorum_loss` out: the group is stopped in any case"),
+                .expected("`read_only = true` on the resources that only read")
+                .remedy("mark a resource, or remove `on_quorum_loss`: the group is stopped either way"),
         ];
     }
     let stopped = marked.into_iter().filter(|_| !reads_on);
     let warning = |name: &crate::draft::Name| {
         let message = format!(
-            "{} only reads, but is stopped with its group {} when the lease ends",
+            "{} is read-only, but is stopped with its group {} when the lease expires",
             label(Some(name)),
             group.label()
         );
         reading
             .problem(Code::ReadOnlyMismatch, &name.span(), message)
-            .found("`read_only = true` in a group that does not go on read-only")
+            .found("`read_only = true` in a group without on_quorum_loss = \"read_only\"")
             .expected("on_quorum_loss = \"read_only\" on the group")
-            .remedy("set it, or take `read_only` out")
+            .remedy("set it, or remove `read_only`")
     };
     stopped.filter_map(|resource| resource.name.as_ref()).map(warning).collect()
 }
@@ -51,10 +52,10 @@ pub fn freezer_warning(config: &ClusterConfig, can_freeze: bool) -> Option<Probl
     if can_freeze || names.is_empty() {
         return None;
     }
-    let message = format!("this machine cannot freeze {}: stopped instead", names.join(", "));
+    let message = format!("this machine cannot freeze {}, which would be stopped instead", names.join(", "));
     Some(
         Problem::nowhere(Code::CannotFreeze, "", message)
-            .found("no freezer of control groups (version 2)")
+            .found("no cgroup v2 freezer")
             .expected("Linux 5.2 or newer with the unified hierarchy mounted")
             .remedy("mount cgroup2 (systemd.unified_cgroup_hierarchy=1), or set on_quorum_loss = \"stop\""),
     )
