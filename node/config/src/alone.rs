@@ -1,4 +1,4 @@
-//! A file for one server without a cluster: what only a cluster needs is added to it.
+//! Completes a single-server configuration with the sections that only a cluster needs.
 
 use toml::de::{DeTable, DeValue};
 
@@ -6,8 +6,8 @@ use crate::write::text::quoted;
 
 const WHY: &str = "# A single server, not reachable from the network; `tasuki single open` changes that.";
 
-/// The same text with the sections and keys that it leaves out: the server, its loopback network, and where the groups
-/// run. What cannot be read stays as it is, for whoever says why.
+/// Adds what the text omits: the server, its loopback network, and the servers of each group. Invalid TOML is
+/// returned unchanged, for the parser to report.
 pub(crate) fn complete(text: &str, server: &str) -> String {
     let Ok(root) = DeTable::parse(text) else { return text.to_owned() };
     let has = |key: &str| root.get_ref().contains_key(key);
@@ -29,7 +29,7 @@ pub(crate) fn complete(text: &str, server: &str) -> String {
     completed
 }
 
-/// Groups that do not say where they run, run on the one server.
+/// Gives each group without `servers` or `server_pools` the one server.
 fn with_servers(text: &str, root: &DeTable<'_>, server: &str) -> String {
     let groups = match root.get("group").map(|groups| groups.get_ref()) {
         Some(DeValue::Array(groups)) => groups.iter().collect(),
@@ -39,7 +39,7 @@ fn with_servers(text: &str, root: &DeTable<'_>, server: &str) -> String {
         let line = line.split('#').next().unwrap_or_default();
         line.split_whitespace().collect::<String>() == "[[group]]"
     };
-    // Groups that are written in another way have to say it themselves.
+    // Groups in inline syntax are left alone.
     if text.lines().filter(|line| is_header(line)).count() != groups.len() {
         return text.to_owned();
     }

@@ -1,4 +1,4 @@
-//! From the checked draft to the types that the cluster keeps.
+//! Converts the validated draft into a [`ClusterConfig`].
 
 use std::{collections::BTreeMap, net::IpAddr, path::PathBuf};
 
@@ -26,10 +26,10 @@ use crate::{
     source::Span,
 };
 
-/// Where commands stand: whose, and under which key.
+/// The span of each command, by owner and key.
 pub(crate) type ScriptSpans = BTreeMap<(Owner, &'static str), Span>;
 
-/// The configuration. `None` when something is missing that the reader must have reported.
+/// `None` if a value is missing, which the reader must already have reported.
 pub(crate) fn assemble(draft: Draft) -> Option<(ClusterConfig, ScriptSpans)> {
     let numbers = draft.numbers();
     let named = |level: Vec<&Name>| level.into_iter().map(|name| name.get_ref().as_str().into()).collect();
@@ -118,8 +118,8 @@ pub(crate) fn assemble(draft: Draft) -> Option<(ClusterConfig, ScriptSpans)> {
     Some((ClusterConfig { settings, servers, groups, types, pools, resources, monitors }, spans))
 }
 
-/// A witness, with each address on the network that it belongs to. One that belongs to none is
-/// reached by way of routers, and carries no heartbeats.
+/// Assigns each address of a witness to its network. An address in none of them is routed and carries no
+/// heartbeats.
 fn assemble_witness(
     witness: WitnessDraft,
     kind: WitnessKind,
@@ -152,7 +152,7 @@ fn assemble_witness(
     Some((ServerName::new(witness.name?.into_inner()), config))
 }
 
-/// A network that no `[[network]]` can be called: where an address is that belongs to none.
+/// A reserved network name for an address that is in no `[[network]]`.
 fn outside(number: u32) -> NetworkName {
     NetworkName::new(if number == 1 { "@outside".to_owned() } else { format!("@outside-{number}") })
 }
@@ -170,7 +170,7 @@ fn assemble_fence(fence: FenceDraft) -> Option<(FenceName, FenceConfig)> {
     Some((FenceName::new(fence.name?.into_inner()), config))
 }
 
-/// The tie-break that is asked for, or the one that there is.
+/// Uses the configured tie-break, or else the default one.
 fn assemble_votes(
     votes: Option<VotesDraft>,
     files: Vec<PathBuf>,
@@ -195,7 +195,7 @@ fn assemble_votes(
     Votes { tie_break, files, disk_timeout: votes.disk_timeout }
 }
 
-/// The tie-break when nobody says which: a witness with a record, else the voting files.
+/// The default tie-break: a witness of kind `register`, or else the voting files.
 pub(crate) fn usual_tie_break(servers: &BTreeMap<ServerName, ServerConfig>, files: &[PathBuf]) -> TieBreak {
     let voters = servers.values().filter(|server| server.role.may_vote()).count();
     match witness_as_tie_break(servers) {
@@ -204,7 +204,7 @@ pub(crate) fn usual_tie_break(servers: &BTreeMap<ServerName, ServerConfig>, file
     }
 }
 
-/// Two servers and a witness with a record: nothing more needs to be said.
+/// The witness, if there are two voters and exactly one witness of kind `register`.
 pub(crate) fn witness_as_tie_break(servers: &BTreeMap<ServerName, ServerConfig>) -> TieBreak {
     let voters = servers.values().filter(|server| server.role.may_vote()).count();
     let mut registers = servers.iter().filter(|(_, server)| !server.role.may_vote());
@@ -222,7 +222,7 @@ fn assemble_heartbeat(path: HeartbeatDraft) -> Option<HeartbeatPath> {
     })
 }
 
-/// Remembers where the commands of a resource stand.
+/// Records the spans of a resource's commands.
 fn note_scripts(resource: &ResourceDraft, owner: &Owner, spans: &mut ScriptSpans) {
     let Some(KindDraft::Exec(exec)) = &resource.kind else { return };
     let commands = [
@@ -287,13 +287,13 @@ fn assemble_definition(
     })
 }
 
-/// What the target of a recovery can be, beside resources.
+/// The groups that a monitor can name as its recovery target.
 struct Targets<'a> {
     groups: &'a BTreeMap<GroupName, GroupConfig>,
 }
 
 impl Targets<'_> {
-    /// The servers that have a copy of a mirrored disk.
+    /// The servers that have a replica of a mirrored disk.
     fn copies(&self, disk: Option<&Name>) -> Vec<ServerName> {
         let Some(disk) = disk.map(|disk| ResourceName::new(disk.get_ref().as_str())) else {
             return Vec::new();
@@ -378,7 +378,7 @@ fn assemble_group(
     })
 }
 
-/// What promotes an instance needs that on its server.
+/// A `promoted` resource depends on the instance that it promotes, on the same server.
 fn needs_instances(
     resource: &ResourceConfig,
     start: &mut Vec<StartDependency>,

@@ -1,5 +1,5 @@
-//! The file as it was read: every value with its place, nothing compared with anything yet.
-//! `None` stands for what was absent or has been reported as wrong.
+//! The parsed file before checks across sections: values with their spans. `None` stands for a value that is
+//! absent or was reported as invalid.
 
 use std::{collections::BTreeMap, net::IpAddr, path::PathBuf, time::Duration};
 
@@ -19,15 +19,14 @@ use crate::{net::Subnet, source::Span};
 
 pub(crate) type Name = Spanned<String>;
 
-/// A value that was put together, with its place.
+/// A computed value with its span.
 pub(crate) type Placed<T> = (T, Span);
 
-/// The name, or words for its absence.
+/// The name, or a placeholder.
 pub(crate) fn label(name: Option<&Name>) -> &str {
     name.map_or("(unnamed)", |name| name.get_ref())
 }
 
-/// The whole file.
 #[derive(Default)]
 pub(crate) struct Draft {
     pub(crate) cluster: Option<ClusterDraft>,
@@ -73,7 +72,7 @@ impl Draft {
         names
     }
 
-    /// Every resource, of groups and outside of them, with the pools that its servers come from.
+    /// Every resource, in a group or standalone, with its server pools.
     pub(crate) fn resources(&self) -> impl Iterator<Item = (&[Name], &ResourceDraft)> {
         let groups = self.groups.iter();
         let members =
@@ -96,7 +95,6 @@ pub(crate) struct ClusterDraft {
     pub(crate) fence: Option<Name>,
 }
 
-/// `[votes]`
 pub(crate) struct VotesDraft {
     pub(crate) files: Vec<Spanned<PathBuf>>,
     pub(crate) tie_break: Option<Spanned<TieBreakWord>>,
@@ -104,7 +102,7 @@ pub(crate) struct VotesDraft {
     pub(crate) disk_timeout: Duration,
 }
 
-/// The words for a tie-break.
+/// The values of `tie_break`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TieBreakWord {
     None,
@@ -114,13 +112,11 @@ pub(crate) enum TieBreakWord {
     UnsafePing,
 }
 
-/// `[[fence]]`
 #[derive(Default)]
 pub(crate) struct FenceDraft {
     pub(crate) name: Option<Name>,
     pub(crate) comment: String,
     pub(crate) kind: Option<FenceKind>,
-    /// Where its program stands.
     pub(crate) program: Option<Span>,
     pub(crate) ports: Vec<(Name, String)>,
     pub(crate) timeout: Duration,
@@ -142,11 +138,10 @@ pub(crate) struct ServerDraft {
     /// Its position in the file when not given.
     pub(crate) number: Option<Spanned<u32>>,
     pub(crate) domain: Option<Name>,
-    /// Network and address there.
+    /// The address on each network.
     pub(crate) addresses: Vec<(Name, Option<Spanned<IpAddr>>)>,
     /// Levels of fencing devices.
     pub(crate) fencing: Vec<Vec<Name>>,
-    /// Where they stand.
     pub(crate) fence_span: Option<Span>,
 }
 
@@ -156,14 +151,13 @@ pub(crate) struct WitnessDraft {
     pub(crate) span: Span,
     pub(crate) comment: String,
     pub(crate) addresses: Vec<Spanned<IpAddr>>,
-    /// It has addresses, and all of them could be read.
+    /// It has addresses, and all of them are valid.
     pub(crate) complete: bool,
     pub(crate) port: u16,
     pub(crate) kind: Option<Spanned<WitnessKind>>,
     pub(crate) domain: Option<String>,
 }
 
-/// What a witness does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum WitnessKind {
     Voter,
@@ -213,13 +207,12 @@ pub(crate) struct TypeDraft {
     pub(crate) comment: String,
     pub(crate) base: Option<Name>,
     pub(crate) attributes: Vec<AttributeDraft>,
-    /// Some of its attributes could not be read, so what its resources may give is not known.
+    /// Some attributes failed to parse, so the valid keys of its resources are unknown.
     pub(crate) unclear: bool,
 }
 
 pub(crate) struct AttributeDraft {
     pub(crate) name: Name,
-    /// Where its default stands.
     pub(crate) default: Option<Span>,
     pub(crate) config: AttributeConfig,
 }
@@ -233,7 +226,7 @@ pub(crate) struct PoolDraft {
     pub(crate) servers: Vec<Name>,
 }
 
-/// A resource outside every group.
+/// A standalone resource.
 pub(crate) struct DefinitionDraft {
     pub(crate) resource: ResourceDraft,
     pub(crate) cardinality: Cardinality,
@@ -255,14 +248,14 @@ pub(crate) struct ResourceDraft {
     pub(crate) depends_on: Option<Vec<Name>>,
     pub(crate) policies: PoliciesDraft,
     pub(crate) type_name: Option<Name>,
-    /// The built-in type that this is, or inherits from first.
+    /// The nearest built-in type in its chain of bases.
     pub(crate) of: Option<&'static ResourceType>,
     /// The attributes that its type adds.
     pub(crate) attributes: BTreeMap<String, Spanned<Value>>,
     pub(crate) kind: Option<KindDraft>,
 }
 
-/// What follows a failure.
+/// The failure policies of a resource.
 pub(crate) struct PoliciesDraft {
     pub(crate) on_start_failure: StartFailurePolicy,
     pub(crate) on_stop_failure: StopFailurePolicy,
@@ -272,7 +265,7 @@ pub(crate) struct PoliciesDraft {
 }
 
 impl ResourceDraft {
-    /// The server whose address it is.
+    /// The home server of a `vip`.
     pub(crate) fn home(&self) -> Option<&Name> {
         match &self.kind {
             Some(KindDraft::FloatingIp(address)) => address.home.as_ref(),
@@ -280,7 +273,7 @@ impl ResourceDraft {
         }
     }
 
-    /// What it asks of others without being told to, each with the place where it names them.
+    /// Its implicit dependencies, each with the span of the key that implies it.
     pub(crate) fn brings(&self) -> Vec<Placed<(Vec<StartDependency>, Vec<StopDependency>)>> {
         let by_type = self.of.zip(self.type_name.as_ref()).map(|(of, name)| (of.brings(), name.span()));
         let of_address = match &self.kind {
@@ -301,7 +294,7 @@ pub(crate) enum KindDraft {
 }
 
 impl KindDraft {
-    /// Its place in a group's default order.
+    /// Its rank in a group's default order.
     pub(crate) fn rank(&self) -> Option<Rank> {
         let name = match self {
             Self::Exec(_) => EXEC,
@@ -312,7 +305,7 @@ impl KindDraft {
         types::facts_of(name).map(|facts| facts.rank)
     }
 
-    /// The servers that `per_server` names, where they must only be there.
+    /// The servers in `per_server`, for types that only need them to exist.
     pub(crate) fn servers_named(&self) -> Vec<&Name> {
         match self {
             Self::FloatingIp(floating) => floating.per_server.iter().map(|(server, _)| server).collect(),
@@ -322,14 +315,14 @@ impl KindDraft {
     }
 }
 
-/// Of a type that is a table.
+/// A resource of a table-driven type.
 pub(crate) struct TypedDraft {
     pub(crate) config: TypedConfig,
-    /// The servers that have values of their own.
+    /// The servers in `per_server`.
     pub(crate) servers: Vec<Name>,
-    /// Where each value stands; the resource's header for what is not given.
+    /// The span of each value; the resource's header for an absent one.
     pub(crate) places: BTreeMap<&'static str, Span>,
-    /// All that is required is there.
+    /// Every required key has a valid value.
     pub(crate) complete: bool,
 }
 
@@ -345,7 +338,7 @@ pub(crate) struct FloatingIpDraft {
     pub(crate) home: Option<Name>,
     pub(crate) network: Option<Name>,
     pub(crate) address: Option<Spanned<IpAddr>>,
-    /// Other interfaces on single servers.
+    /// Per-server interfaces.
     pub(crate) devices: Vec<(Name, String)>,
     pub(crate) device: Option<String>,
     pub(crate) prefix: Option<Spanned<u8>>,
@@ -353,7 +346,7 @@ pub(crate) struct FloatingIpDraft {
 }
 
 impl FloatingIpDraft {
-    /// What only some addresses have.
+    /// The settings of `vip` and `scan_vip`, and per-server interfaces.
     pub(crate) fn extras(&self) -> AddressExtras {
         AddressExtras {
             home: self.home.as_ref().map(|home| home.get_ref().as_str().into()),
@@ -368,7 +361,7 @@ impl FloatingIpDraft {
 }
 
 pub(crate) struct MirrorDraft {
-    /// What needs no place.
+    /// The values that need no span.
     pub(crate) config: MirrorDiskConfig,
     pub(crate) data: Option<Spanned<PathBuf>>,
     pub(crate) metadata: Option<Spanned<PathBuf>>,
@@ -382,7 +375,7 @@ pub(crate) struct MirrorDraft {
     pub(crate) span: Span,
 }
 
-/// The areas of one server; those of all where they are not given.
+/// One server's overrides of the areas.
 pub(crate) struct AreasDraft {
     pub(crate) data: Option<Spanned<PathBuf>>,
     pub(crate) metadata: Option<Spanned<PathBuf>>,
@@ -415,7 +408,7 @@ pub(crate) enum MonitorKindDraft {
         directory: Option<PathBuf>,
         span: Span,
     },
-    /// With the place of each value.
+    /// With the span of each value.
     Look(TypedConfig, BTreeMap<&'static str, Span>),
 }
 

@@ -1,19 +1,19 @@
-//! Commands that hand their work to another service manager: what runs then is no child of Tasuki's, and
-//! belongs to another control group. A server that is cut off could not stop it (`docs/errors/TSK-1027.md`).
+//! Detects commands that start a program through another service manager. Such a program is not Tasuki's
+//! child and runs in another cgroup, so an isolated server could not stop it (`docs/errors/TSK-1027.md`).
 
-/// A command that does so, and who takes over.
+/// A command that starts a program through another service manager.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Handover {
-    /// The words that do it, as in `systemctl start`.
+    /// The relevant words, such as `systemctl start`.
     pub command: String,
     /// The other service manager.
     pub to: &'static str,
 }
 
-/// Words that begin something, of most service managers.
+/// The subcommands that start a service in most service managers.
 const STARTS: &[&str] = &["start", "restart", "force-restart", "condrestart", "try-restart"];
 
-/// Programs that only speak to a service manager: their name, what begins something there, and who that is.
+/// Clients of service managers: the program, its subcommands that start something, and the manager's name.
 const MANAGERS: &[(&str, &[&str], &str)] = &[
     ("systemctl", &["start", "restart", "try-restart", "reload-or-restart", "isolate", "enable"], "systemd"),
     ("systemd-run", &[], "systemd"),
@@ -33,16 +33,17 @@ const MANAGERS: &[(&str, &[&str], &str)] = &[
     ("machinectl", &["start"], "systemd"),
 ];
 
-/// Words after which nothing more is begun, whatever follows them.
+/// Subcommands that start nothing, whatever follows them.
 const OTHER_WORDS: &[&str] = &[
     "build", "cp", "down", "exec", "inspect", "kill", "load", "logs", "network", "ps", "pull", "reload",
     "rm", "status", "stop", "volume", "wait",
 ];
 
-/// With one of these, what runs stays in the control group of who asks.
+/// Options that keep the program in the caller's cgroup.
 const STAYS_HERE: &[&str] = &["--skip-systemctl-redirect", "--cgroups=split", "--cgroups=disabled"];
 
-/// Programs that run another one: their short options that have a value, and how many words come before it.
+/// Programs that run another program: their short options that take a value, and the number of arguments
+/// before the wrapped program.
 const WRAPPERS: &[(&str, &str, usize)] = &[
     ("sudo", "ugpCDhrtTR", 0),
     ("doas", "uC", 0),
@@ -63,11 +64,11 @@ const WRAPPERS: &[(&str, &str, usize)] = &[
 /// Programs that take a script after `-c`.
 const SHELLS: &[&str] = &["sh", "bash", "dash", "ash", "ksh", "zsh", "su", "runuser"];
 
-/// Words of a shell that stand before a command.
+/// Shell keywords that can precede a command.
 const BEFORE_COMMANDS: &[&str] = &["if", "then", "else", "elif", "while", "until", "do", "!", "{"];
 
-/// Whether a command hands its work over, as far as its words show it: also inside `sh -c '…'`, and after
-/// `sudo`, `env` and their like. Only what is certain is said.
+/// Detects a handover from the command's words, also inside `sh -c '…'` and after wrappers such as `sudo` and
+/// `env`. Reports only certain cases.
 #[must_use]
 pub fn hands_over(command: &[String]) -> Option<Handover> {
     let words: Vec<&str> = command.iter().map(String::as_str).collect();
@@ -115,7 +116,7 @@ fn is_assignment(word: &str) -> bool {
     })
 }
 
-/// What stands after `-c`, alone or with other letters.
+/// The argument of `-c`, which may be combined with other options.
 fn script<'a>(arguments: &[&'a str]) -> Option<&'a str> {
     let given = |word: &str| word.starts_with('-') && !word.starts_with("--") && word.ends_with('c');
     let at = arguments.iter().position(|word| given(word) || *word == "--command")?;
@@ -134,7 +135,7 @@ fn after_options<'a, 'b>(mut arguments: &'a [&'b str], valued: &str) -> &'a [&'b
     arguments
 }
 
-/// The simple commands of a script, in words. What stands in `$(…)` is a command too.
+/// Splits a script into simple commands, including those in `$(…)`.
 fn commands(script: &str) -> Vec<Vec<String>> {
     let mut commands = vec![Vec::new()];
     let (mut word, mut begun, mut quote) = (String::new(), false, None);

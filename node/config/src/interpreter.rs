@@ -1,8 +1,8 @@
-//! How a script begins: whether the kernel finds the program that is to read it.
+//! Checks that the interpreter in a script's `#!` line exists.
 
 use std::{fs::File, io::Read as _, path::Path};
 
-/// Beyond this the kernel does not read either.
+/// The kernel reads no more bytes than this.
 const MOST: u64 = 256;
 
 /// Why a program cannot be run, with what to do.
@@ -11,10 +11,10 @@ pub(crate) struct Wrong {
     pub(crate) remedy: String,
 }
 
-/// Looks at the first line of a file that can be executed. `finds` says whether a program of that name is in `PATH`.
+/// Checks the first line of an executable file. `finds` tells whether a program is in `PATH`.
 pub(crate) fn check(script: &Path, finds: impl Fn(&str) -> bool) -> Result<(), Wrong> {
     let mut begin = Vec::new();
-    // Who may run it and not read it is no script, or somebody else's.
+    // An unreadable executable is a binary, or another user's script.
     let read = File::open(script).and_then(|file| file.take(MOST).read_to_end(&mut begin));
     if read.is_err() {
         return Ok(());

@@ -1,4 +1,4 @@
-//! How the sections of a file lie in its text: which lines are whose, and how a piece is replaced.
+//! Locates sections in a file's text, and replaces ranges of it.
 
 use std::ops::Range;
 
@@ -6,7 +6,7 @@ use toml::{Spanned, de::DeValue};
 
 pub(crate) type Value<'a> = Spanned<DeValue<'a>>;
 
-/// A piece of the text, and what takes its place.
+/// A range of the text and its replacement.
 pub(crate) type Edit = (Range<usize>, String);
 
 pub(crate) fn apply(text: &str, mut edits: Vec<Edit>) -> Option<String> {
@@ -14,7 +14,7 @@ pub(crate) fn apply(text: &str, mut edits: Vec<Edit>) -> Option<String> {
     let (mut changed, mut done) = (String::new(), 0);
     for (at, new) in edits {
         if at.start < done {
-            // A section that goes takes those inside of it along.
+            // Deleting a section also deletes its subsections.
             if at.end <= done && new.is_empty() {
                 continue;
             }
@@ -39,7 +39,8 @@ impl Layout<'_> {
         (at..at, format!("{}{lines}", if begun { "\n" } else { "" }))
     }
 
-    /// A section with all that is inside of it, the comment right above it, and an empty line before that.
+    /// The range of a section with its subsections, the comment directly above it, and one blank line before
+    /// that.
     pub(crate) fn whole(&self, section: &Value<'_>) -> Range<usize> {
         let mut start = self.line_start(section.span().start);
         let before = |start: usize| {
@@ -55,7 +56,7 @@ impl Layout<'_> {
         start..self.whole_end(section)
     }
 
-    /// The end of the last line of a section and of those inside of it.
+    /// The end of the last line of a section and its subsections.
     pub(crate) fn whole_end(&self, section: &Value<'_>) -> usize {
         let inner = inside(section).filter(|value| self.is_section(value)).flat_map(|value| {
             let several = value.get_ref().as_array().into_iter().flat_map(|list| list.iter());
@@ -71,7 +72,7 @@ impl Layout<'_> {
         self.line_end(own.max().unwrap_or(0).max(section.span().end))
     }
 
-    /// Whether it stands under a header of its own.
+    /// Whether the value has its own header.
     pub(crate) fn is_section(&self, value: &Value<'_>) -> bool {
         match value.get_ref() {
             DeValue::Table(_) => self.text[value.span().start..].starts_with('['),

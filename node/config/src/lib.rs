@@ -1,27 +1,26 @@
-//! The cluster configuration file: TOML in, [`ClusterConfig`] out, and the way back.
+//! Parses, validates and writes the cluster configuration file: TOML to [`ClusterConfig`] and back.
 //!
-//! All mistakes of a file are found in one run. Each [`Problem`] has a stable code, its place in
-//! the file, what was found, what was expected, and a remedy; a wrong configuration is never used
-//! in part.
+//! One run reports all errors of a file. Each [`Problem`] has a stable code, a location, what was found, what
+//! was expected, and a remedy. An invalid configuration is never used in part.
 //!
-//! | module | what it does |
+//! | module | purpose |
 //! |---|---|
-//! | `syntax` | what is no TOML, and what to type instead |
-//! | `section` | one module for each section: its keys and their values |
-//! | `check` | relations between sections: names, references, addresses, dependencies |
-//! | `assemble` | from the checked draft to the types that the cluster keeps |
-//! | `warn` | what works, but not as well as its owner may believe |
-//! | `alone` | what a file leaves out that is for one server without others |
-//! | `scripts` | whether the named programs are there and executable |
-//! | `interpreter` | whether a script can be read by whom it names |
-//! | `shell` | command lines that a shell would read otherwise |
-//! | `handover` | which commands hand their work to another service manager |
-//! | `edit` | one resource, type, pool or monitor added, changed or deleted |
-//! | `write` | a configuration as the file that reads back to it |
-//! | `form` | a file as forms show it: fields, their values, and where each mistake belongs |
-//! | `layout` | which lines are whose |
-//! | `rewrite` | the operator's own text, changed in place |
-//! | `origin` | the line by which a file says which configuration it was made from |
+//! | `syntax` | explains TOML syntax errors |
+//! | `section` | reads the keys of each section |
+//! | `check` | checks across sections: names, references, addresses, dependencies |
+//! | `assemble` | converts the validated draft into a [`ClusterConfig`] |
+//! | `warn` | warns of valid but risky settings |
+//! | `alone` | completes a single-server configuration |
+//! | `scripts` | checks that programs exist and are executable |
+//! | `interpreter` | checks the `#!` line of scripts |
+//! | `shell` | detects shell syntax in commands |
+//! | `handover` | detects commands that go through another service manager |
+//! | `edit` | adds, changes or deletes one definition |
+//! | `write` | writes a configuration as TOML |
+//! | `form` | presents a file as forms |
+//! | `layout` | locates sections in the text |
+//! | `rewrite` | edits the operator's text in place |
+//! | `origin` | the comment that records a file's base revision |
 #![forbid(unsafe_code)]
 
 mod alone;
@@ -72,20 +71,20 @@ use crate::{
     source::{Reading, Source},
 };
 
-/// A configuration that was read and found right.
+/// A validated configuration.
 #[derive(Clone, Debug)]
 pub struct Loaded {
-    /// What it says.
+    /// The configuration.
     pub config: ClusterConfig,
-    /// What works, but not as well as its owner may believe.
+    /// Settings that are valid but risky.
     pub warnings: Vec<Problem>,
     source: Source,
     spans: ScriptSpans,
 }
 
 impl Loaded {
-    /// What is sent to the cluster: the operator's own text, with the paths that mean the same everywhere; where
-    /// that is not simple, or too long to be kept, a text that says the same.
+    /// The text to send to the cluster: the operator's own, with absolute paths. If that cannot be edited in
+    /// place or is too long to store, an equivalent generated text.
     #[must_use]
     pub fn to_push(&self) -> String {
         let text = self.source.text();
@@ -100,23 +99,23 @@ impl Loaded {
     }
 }
 
-/// Larger is no configuration of 32 servers, but some other file.
+/// In bytes; far more than a configuration of 32 servers needs.
 const LARGEST_FILE: u64 = 4 * 1024 * 1024;
 
-/// Reads a configuration file. Relative paths of scripts and folders are made absolute, from the
-/// file's own folder, so that the configuration means the same wherever it is sent. Whether the
-/// scripts are there is not checked: see [`Loaded::check_scripts`].
+/// Reads a configuration file. Relative paths of scripts and directories are resolved against the file's
+/// directory, so that they mean the same on every server. [`Loaded::check_scripts`] checks that the scripts
+/// exist.
 ///
 /// # Errors
-/// Everything that is wrong with the file.
+/// Every problem in the file.
 pub fn load(path: impl AsRef<Path>) -> Result<Loaded, ConfigErrors> {
     load_as(path.as_ref(), |text| text)
 }
 
-/// As [`load`], for one server without others: what only a cluster needs is added where the file leaves it out.
+/// As [`load`], for a single server: adds the sections that only a cluster needs, if they are absent.
 ///
 /// # Errors
-/// Everything that is wrong with the file.
+/// Every problem in the file.
 pub fn load_alone(path: impl AsRef<Path>, server: &str) -> Result<Loaded, ConfigErrors> {
     load_as(path.as_ref(), |text| alone::complete(&text, server))
 }
@@ -164,8 +163,7 @@ pub fn parse(text: &str, file_name: &str) -> Result<Loaded, ConfigErrors> {
     read(text, Source::new(file_name, text), BTreeSet::new())
 }
 
-/// As [`parse`], for a text that nobody sees, made from what the cluster has `before`: problems have no
-/// places.
+/// As [`parse`], for a text generated from the configuration `before`. Problems have no line numbers.
 fn parse_unnumbered(text: &str, name: &str, before: &ClusterConfig) -> Result<Loaded, ConfigErrors> {
     let running = scripts::programs(before).map(|(_, exec)| exec.start.clone()).collect();
     read(text, Source::without_places(name, text), running)
@@ -175,7 +173,7 @@ fn read(text: &str, source: Source, running: BTreeSet<Vec<String>>) -> Result<Lo
     let file_name = source.file().to_owned();
     let reading = Reading::new(source, running);
     let (root, syntax_errors) = DeTable::parse_recoverable(text);
-    // What is left of a torn file would only give errors that follow from the first ones.
+    // After a serious syntax error, further checks would only report its consequences.
     let whole = syntax::report(&reading, &syntax_errors);
     let draft = whole.then(|| section::read(&reading, &root));
     let mut warnings = Vec::new();
@@ -200,7 +198,7 @@ fn read(text: &str, source: Source, running: BTreeSet<Vec<String>>) -> Result<Lo
     match assembled {
         Some((config, spans)) => Ok(Loaded { config, warnings, source, spans }),
         None => Err(ConfigErrors::one(
-            // A bug of the checks, but never a reason to go on with half a configuration.
+            // This is a bug in the checks, but a partial configuration must never be used.
             Problem::nowhere(Code::Missing, &file_name, "the configuration is incomplete")
                 .remedy("compare it with the sample configurations, and report this message"),
         )),

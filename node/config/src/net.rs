@@ -1,4 +1,4 @@
-//! Subnets, and texts that should be addresses.
+//! Parses IP addresses and subnets.
 
 use std::{
     fmt,
@@ -17,7 +17,7 @@ impl Subnet {
         self.address.is_ipv4() == address.is_ipv4() && masked(address, self.prefix) == self.address
     }
 
-    /// Whether the address means the subnet itself, or all of its hosts (IPv4).
+    /// Whether this is the subnet's network or broadcast address (IPv4).
     pub(crate) fn is_reserved(&self, address: IpAddr) -> bool {
         let host_bits = bits(address).saturating_sub(self.prefix);
         if host_bits < 2 {
@@ -95,7 +95,7 @@ pub(crate) fn parse_address(text: &str) -> Result<IpAddr, String> {
     })
 }
 
-/// What stands around a text that is right without it.
+/// A remedy for a text that is valid but for spaces or brackets around it.
 fn around(text: &str, right: impl Fn(&str) -> bool) -> Option<String> {
     let bare: String = text.chars().filter(|c| !c.is_whitespace() && !"[]".contains(*c)).collect();
     if bare == text || !right(&bare) {

@@ -1,4 +1,4 @@
-//! The comment line by which a file says which configuration it was made from.
+//! The comment line that records which revision of the configuration a file was exported from.
 
 use std::ops::Range;
 
@@ -7,30 +7,29 @@ use tasuki_core::ids::{Lineage, Revision};
 const BEGIN: &str = "# Revision ";
 const WHY: &str = "keep this line, and a push of this file undoes nobody else's change";
 
-/// Where a file comes from.
+/// The base revision of a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Origin {
     /// The revision of the registry.
     pub revision: Revision,
-    /// Of which cluster.
+    /// The cluster ID.
     pub lineage: Lineage,
 }
 
 impl Origin {
-    /// What a file says of itself.
+    /// Reads the origin line of a file.
     #[must_use]
     pub fn of(text: &str) -> Option<Self> {
         place(text).map(|(_, origin)| origin)
     }
 
-    /// The line. Its length is always the same, so that it can be changed in the file without writing the
-    /// rest of it anew.
+    /// The comment line. Its length is constant, so that it can be updated in place.
     #[must_use]
     pub fn line(&self) -> String {
         format!("{BEGIN}{:08} of {}: {WHY}", self.revision.0, self.lineage)
     }
 
-    /// The text with this line, first or where it has one.
+    /// The text with its origin line replaced by this one, or with this one prepended.
     #[must_use]
     pub fn mark(&self, text: &str) -> String {
         match place(text) {
@@ -45,7 +44,7 @@ impl Origin {
         text.split_inclusive('\n').filter(|line| read(line.trim_end()).is_none()).collect()
     }
 
-    /// Where the line stands in a text, without its end.
+    /// The range of the origin line, without its newline.
     #[must_use]
     pub fn place(text: &str) -> Option<Range<usize>> {
         place(text).map(|(at, _)| at)

@@ -1,4 +1,4 @@
-//! What is wrong with a configuration: one mistake, or all of them.
+//! Configuration errors and warnings: their codes, and how they are shown.
 
 use std::fmt;
 
@@ -44,7 +44,7 @@ codes! {
     BadDuration = "1007",
     /// Not a usable name.
     BadName = "1008",
-    /// Two things of one name.
+    /// A duplicate name.
     DuplicateName = "1009",
     /// Not an address, subnet or prefix.
     BadAddress = "1010",
@@ -52,11 +52,11 @@ codes! {
     DuplicateAddress = "1011",
     /// An address outside its network.
     OutsideNetwork = "1012",
-    /// A name that names nothing.
+    /// An undefined reference.
     UnknownName = "1013",
-    /// Times that cannot work together.
+    /// Inconsistent timing settings.
     ImpossibleTimes = "1014",
-    /// Resources that wait for each other.
+    /// A dependency cycle.
     DependencyCycle = "1015",
     /// A script or program that is missing or not executable.
     Script = "1016",
@@ -66,55 +66,55 @@ codes! {
     TooManyServers = "1018",
     /// A server without an address on a heartbeat network.
     NoHeartbeatAddress = "1019",
-    /// A resource type that cannot be.
+    /// An invalid resource type.
     BadType = "1020",
-    /// A line of dependencies that cannot be read.
+    /// Invalid dependency syntax.
     BadDependency = "1021",
-    /// A key that this type of thing does not have.
+    /// A key that does not apply to this type.
     NotOfThisType = "1022",
     /// Dependencies that would never allow a start.
     NeverStarts = "1023",
     /// Server pools that cannot be filled.
     BadPool = "1024",
-    /// A monitor that could not watch, or could not mend, what it names.
+    /// An invalid monitor target or recovery target.
     BadMonitor = "1025",
-    /// Something that others need cannot be deleted.
+    /// A definition that is still in use cannot be deleted.
     StillNeeded = "1026",
-    /// A program that is handed to another service manager.
+    /// A program that is started through another service manager.
     HandsOver = "1027",
     /// A witness where a server is needed.
     NotAServer = "1060",
-    /// A witness that cannot be what it is configured to be.
+    /// An invalid witness.
     BadWitness = "1061",
-    /// Warning: a witness that nobody asks.
+    /// Warning: an unused witness.
     IdleWitness = "1062",
     /// Warning: passwords that a voting witness has a copy of.
     SecretsAtWitness = "1088",
     /// An even number of voting files.
     EvenVotingFiles = "1063",
-    /// A voting file that cannot be one.
+    /// An invalid list of voting files.
     BadVotingFile = "1064",
-    /// A tie-break that lacks what it needs.
+    /// A tie-break without its witness or voting files.
     BadTieBreak = "1065",
-    /// Warning: a tie-break that allows two masters.
+    /// Warning: a tie-break that allows split brain.
     UnsafeTieBreak = "1066",
-    /// A fencing device that could not fence.
+    /// An invalid fencing configuration.
     BadFence = "1067",
-    /// Warning: a fencing device that no server has.
+    /// Warning: an unused fencing device.
     IdleFence = "1068",
-    /// A tie-break by fence without devices that prove a server off.
+    /// A tie-break by fencing without devices that prove a server is powered off.
     FenceNoTieBreak = "1069",
     /// No heartbeat path that carries votes.
     NoLanHeartbeat = "1070",
-    /// A serial line between other than two servers.
+    /// A serial heartbeat without exactly two servers.
     SerialLine = "1071",
-    /// Warning: what goes on at a quorum's loss, and what is marked to, do not fit.
+    /// Warning: `on_quorum_loss` and `read_only` are inconsistent.
     ReadOnlyMismatch = "1072",
-    /// Warning: this machine cannot freeze what runs.
+    /// Warning: the cgroup freezer is not available.
     CannotFreeze = "1073",
-    /// Warning: this machine cannot hold programs to their limits.
+    /// Warning: this machine cannot enforce resource limits.
     CannotLimit = "1084",
-    /// Warning: an agent may need longer to stop than a guard has for that.
+    /// Warning: an OCF agent may need longer to stop than the guard's budget.
     SlowAgent = "1087",
     /// Mirrored data on too few or too many servers.
     MirrorCopies = "1074",
@@ -124,33 +124,33 @@ codes! {
     VotingFileOnMirror = "1076",
     /// Warning: a restart of the node interrupts a mirrored disk.
     MirrorRestart = "1077",
-    /// A port of mirrored disks that does not fit.
+    /// A port conflict of mirrored disks.
     MirrorPort = "1078",
-    /// Not a size with its unit, or one that cannot be.
+    /// An invalid size.
     BadSize = "1079",
-    /// A resource that could not work, or would do harm, as it is configured.
+    /// An unsafe or unworkable resource configuration.
     BadResource = "1080",
     /// Warning: only one heartbeat path.
     OneHeartbeatPath = "1050",
-    /// Warning: a voter that adds nothing.
+    /// Warning: an even number of voters.
     EvenVoters = "1051",
     /// Warning: two servers without a tie-break.
     NoTieBreak = "1052",
     /// Warning: no watchdog.
     NoWatchdog = "1053",
-    /// Warning: a watchdog that makes takeovers wait.
+    /// Warning: the watchdog timeout delays failover.
     SlowWatchdog = "1054",
-    /// Warning: what a stop dependency takes down does not come back by itself.
+    /// Warning: a resource that a stop dependency stops is not restarted automatically.
     StaysDown = "1055",
-    /// Warning: a setting for one server on something whose servers change.
+    /// Warning: a server-specific setting on a resource in a pool.
     BoundToServer = "1056",
-    /// Warning: a dependency on what is not there to be waited for.
+    /// Warning: a dependency on a disabled resource or an unused type.
     NothingToWaitFor = "1057",
-    /// Warning: a command line that only a shell would read as it was meant.
+    /// Warning: shell syntax in a command.
     ForAShell = "1058",
     /// Warning: a network of link-local addresses.
     LinkLocal = "1059",
-    /// Warning: no network is set apart for the servers.
+    /// Warning: there is no interconnect network.
     NoInterconnect = "1770",
 }
 
@@ -196,7 +196,7 @@ impl Serialize for Code {
     }
 }
 
-/// One mistake, or one thing worth a warning.
+/// One error or warning.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Problem {
     /// Its stable code.
@@ -209,15 +209,15 @@ pub struct Problem {
     pub column: Option<usize>,
     /// What is wrong, in one sentence.
     pub message: String,
-    /// What stands there.
+    /// The offending value.
     pub found: Option<String>,
-    /// What could stand there.
+    /// The valid values.
     pub expected: Option<String>,
     /// What to do.
     pub remedy: String,
     #[serde(skip)]
     pub(crate) excerpt: Option<Excerpt>,
-    /// The key that is not there; `/server` for a section.
+    /// The missing key; `/server` for a missing section.
     #[serde(skip)]
     pub(crate) missing: Option<String>,
 }
@@ -261,7 +261,7 @@ impl Problem {
         self
     }
 
-    /// The problem as people read it, on several lines, the last one without line end.
+    /// The problem as text on several lines, without a final newline.
     #[must_use]
     pub fn render(&self, colour: bool) -> String {
         let paint = |style: &str, text: &str| {
@@ -302,7 +302,7 @@ impl fmt::Display for Problem {
     }
 }
 
-/// So many problems are shown to people; nobody mends thousands in one go.
+/// The most problems that are shown at once.
 pub const MOST_SHOWN: usize = 20;
 
 /// Everything that is wrong with a configuration, in the order of the file. Never empty.
@@ -329,7 +329,7 @@ impl ConfigErrors {
         &self.problems
     }
 
-    /// The first [`MOST_SHOWN`] as people read them, with colours when asked, and how many there are.
+    /// The first [`MOST_SHOWN`] problems as text, optionally in colour, and their total number.
     #[must_use]
     pub fn render(&self, colour: bool) -> String {
         let mut out = String::new();

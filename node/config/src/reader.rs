@@ -1,8 +1,7 @@
-//! Reads the keys of one section, one after the other, and notes what is wrong with them.
+//! Reads the keys of one section and reports their problems.
 //!
-//! A getter answers `None` both for a key that is absent and for one that is wrong; the second has
-//! then been reported. [`Section::finish`] reports the keys that nobody asked for, and those that
-//! were needed and are absent, unless a misspelt one explains it.
+//! A getter returns `None` both for an absent key and for an invalid one, which it reports.
+//! [`Section::finish`] reports unknown keys, and missing required keys unless a misspelt key explains them.
 
 mod values;
 
@@ -22,17 +21,17 @@ use crate::{
 /// One section of the file, or one table inside of it.
 pub(crate) struct Section<'a> {
     pub(crate) reading: &'a Reading,
-    /// As people call it: `[cluster]`, `[[server]] kiki`.
+    /// Its label in messages: `[cluster]`, `[[server]] kiki`.
     pub(crate) what: String,
     /// Its header.
     pub(crate) span: Span,
     table: &'a DeTable<'a>,
-    /// What stands for keys that are absent: the defaults that a user type gives.
+    /// The defaults that a user type gives to absent keys.
     pub(crate) defaults: BTreeMap<String, &'a Spanned<DeValue<'a>>>,
     /// The whole file: its keys are sections.
     pub(crate) is_file: bool,
     asked: RefCell<Vec<String>>,
-    /// Keys that are not to be used here; that has been reported.
+    /// Keys that were already reported as not allowed here.
     judged: RefCell<Vec<String>>,
     missing: RefCell<Vec<(String, Problem)>>,
 }
@@ -57,8 +56,7 @@ impl<'a> Section<'a> {
         self.report_keys(false);
     }
 
-    /// Reports missing keys and what was written in their place, when it is not known which other
-    /// keys there may be.
+    /// Reports only missing keys and their misspellings, for when the set of valid keys is unknown.
     pub(crate) fn finish_missing(self) {
         self.report_keys(true);
     }
@@ -94,7 +92,7 @@ impl<'a> Section<'a> {
         }
     }
 
-    /// A key that must be there.
+    /// Marks a key as required.
     pub(crate) fn need(&self, key: &str, example: &str) {
         if self.table.contains_key(key) || self.defaults.contains_key(key) {
             return;
@@ -117,12 +115,12 @@ impl<'a> Section<'a> {
         self.table.get(key).or_else(|| self.defaults.get(key).copied())
     }
 
-    /// Whether the key stands here itself, rather than as a default.
+    /// Whether the key is set in this section, rather than by a default.
     pub(crate) fn writes(&self, key: &str) -> bool {
         self.table.contains_key(key)
     }
 
-    /// A key that exists elsewhere, but makes no sense here.
+    /// Rejects a key that is valid elsewhere, but not here.
     pub(crate) fn refuse(&self, key: &str, message: String, expected: &str, remedy: &str) {
         self.judged.borrow_mut().push(key.to_owned());
         if self.writes(key) {
@@ -136,7 +134,7 @@ impl<'a> Section<'a> {
         }
     }
 
-    /// Where the key's name stands; the section's header when it is absent.
+    /// The span of the key's name; of the section's header if the key is absent.
     pub(crate) fn key_span(&self, key: &str) -> Span {
         self.table.get_key_value(key).map_or_else(|| self.span.clone(), |(key, _)| key.span())
     }
@@ -205,13 +203,13 @@ impl<'a> Section<'a> {
     }
 }
 
-/// Says clearly that something is planned but not there.
+/// Reports a feature that this version lacks.
 pub(crate) fn unsupported(reading: &Reading, span: &Span, what: &str, remedy: &str) {
     let message = format!("not supported by this version: {what}");
     reading.add(reading.problem(Code::NotSupported, span, message).remedy(remedy));
 }
 
-/// A value as an error text names it.
+/// Describes a value for an error message.
 pub(crate) fn describe(value: &DeValue<'_>) -> String {
     match value {
         DeValue::String(text) => format!("the string {text:?}"),

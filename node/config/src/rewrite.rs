@@ -1,7 +1,7 @@
-//! The operator's own text, changed in place: comments, order and spelling stay as they are.
+//! Edits the operator's text in place, and preserves comments, order and formatting.
 //!
-//! What is to change is read off the sections that the writer makes of both configurations. What comes out is
-//! read back: a text that would not mean exactly the new configuration is none.
+//! The changes come from comparing the writer's output for the old and the new configuration. The result is
+//! parsed again, and discarded unless it equals the new configuration.
 
 use std::fmt::Write as _;
 
@@ -15,12 +15,12 @@ use crate::{
     write::{Item, Sheet, sheets},
 };
 
-/// A longer text is not kept.
+/// The longest text that is stored, in bytes.
 pub const MOST_KEPT: usize = 64 * 1024;
 
 const GROUP: &str = "[[group]]";
 
-/// A text that means one configuration, changed so that it means another; `None` where that is not simple.
+/// Edits a text that parses as `from` so that it parses as `to`; `None` if there is no simple edit.
 #[must_use]
 pub fn rewrite(text: &str, from: &ClusterConfig, to: &ClusterConfig) -> Option<String> {
     if text.len() > MOST_KEPT {
@@ -29,7 +29,7 @@ pub fn rewrite(text: &str, from: &ClusterConfig, to: &ClusterConfig) -> Option<S
     if from == to {
         return Some(text.to_owned());
     }
-    // A command line whose program is another one keeps its spelling, where that still says the same.
+    // First try to keep the formatting of a command whose program changed.
     [true, false].into_iter().find_map(|spelling| {
         let changed = apply(text, edits(text, from, to, spelling)?)?;
         let means = parse_unnumbered(&changed, "", from).ok()?.config;
@@ -37,11 +37,11 @@ pub fn rewrite(text: &str, from: &ClusterConfig, to: &ClusterConfig) -> Option<S
     })
 }
 
-/// What tells a section from the others.
+/// Identifies a section.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Id {
     header: &'static str,
-    /// Of a resource in a group.
+    /// The group, for a member.
     group: String,
     /// Or its number, where sections have no names.
     name: String,
@@ -71,7 +71,7 @@ fn edits(text: &str, from: &ClusterConfig, to: &ClusterConfig, spelling: bool) -
     let root = DeTable::parse(text).ok()?;
     let places = Places { layout: Layout { text }, root: root.get_ref(), spelling };
     let (mut before, mut after) = (named(from), named(to));
-    // What `[web]` makes has no section of its own.
+    // The group that `[web]` creates has no section of its own.
     if root.get_ref().contains_key("web") {
         let is_made = |id: &Id| id.group == WEB_GROUP || (id.header == GROUP && id.name == WEB_GROUP);
         before.retain(|(id, _)| !is_made(id));
@@ -91,11 +91,11 @@ fn edits(text: &str, from: &ClusterConfig, to: &ClusterConfig, spelling: bool) -
     Some(edits)
 }
 
-/// Where what stands in the text.
+/// Locates sections and values in the text.
 struct Places<'a> {
     layout: Layout<'a>,
     root: &'a DeTable<'a>,
-    /// Keep that of command lines.
+    /// Keep the formatting of command lines.
     spelling: bool,
 }
 
@@ -147,7 +147,7 @@ impl<'a> Places<'a> {
         Some(edits)
     }
 
-    /// A value as it is written from now on.
+    /// The new text of a value.
     fn written(&self, there: &Value<'_>, before: Option<&Item>, now: &Item) -> String {
         let spelled = || {
             let (Some(Item::Value(before)), Item::Value(now)) = (before, now) else { return None };
@@ -159,7 +159,7 @@ impl<'a> Places<'a> {
         spelled().filter(|_| self.spelling).unwrap_or_else(|| now.render())
     }
 
-    /// Where a new section goes: behind the last of its kind.
+    /// The offset for a new section: after the last of its kind.
     fn for_new(&self, id: &Id) -> usize {
         if !id.group.is_empty()
             && let Some(group) = section(self.root, "group", &id.group)
@@ -183,7 +183,7 @@ fn section<'a>(table: &'a DeTable<'a>, kind: &str, name: &str) -> Option<&'a Val
     (1..).zip(list.iter()).find(named).map(|(_, entry)| entry)
 }
 
-/// Of a list of words as the writer makes it: the first one, and what follows.
+/// Splits a list, as the writer formats it, into its first word and the rest.
 fn first_word(list: &str) -> Option<(&str, &str)> {
     list.strip_prefix("[\"")?.split_once('"')
 }

@@ -1,5 +1,5 @@
-//! The programs that exec resources name: found from the configuration file's folder, and
-//! executable here. Other servers may have other files, so this is a check of its own.
+//! Checks that the programs in a configuration exist and are executable on this machine, and makes their
+//! paths absolute. The check is separate from parsing, because other servers may have other files.
 
 use std::{
     collections::BTreeSet,
@@ -20,15 +20,15 @@ use crate::{
     problem::{Code, ConfigErrors, Problem},
 };
 
-/// Where commands are looked for when the environment does not say.
+/// The search path if `PATH` is not set.
 const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
-/// Whose command it is.
+/// The owner of a command.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Owner {
     /// A group, and a resource of it.
     Member(String, String),
-    /// A resource outside every group.
+    /// A standalone resource.
     Resource(String),
     /// A monitor.
     Monitor(String),
@@ -83,7 +83,7 @@ fn check(
         single.iter().map(|(owner, key, program)| (owner.clone(), *key, std::slice::from_ref(program)));
     for (owner, key, command) in commands.chain(single) {
         let Some(program) = command.first() else { continue };
-        // Who has a PATH of their own finds other programs.
+        // An owner with its own `PATH` may find other programs.
         let finds = |name: &str| own_path.contains(&owner) || find_program(name, base).is_ok();
         let runs = find_program(program, base).and_then(|path| interpreter::check(&path, finds));
         if let Err(mut wrong) = runs {
@@ -105,7 +105,7 @@ fn check(
     ConfigErrors::from_problems(problems).map_or(Ok(()), Err)
 }
 
-/// Every resource of a group, and outside of them.
+/// Every resource, in a group or standalone.
 fn kinds(config: &ClusterConfig) -> impl Iterator<Item = (Owner, &ResourceKind)> {
     let members = config.groups.iter().flat_map(|(group, value)| {
         let owner = move |resource: &ResourceName| Owner::Member(group.to_string(), resource.to_string());
@@ -116,7 +116,7 @@ fn kinds(config: &ClusterConfig) -> impl Iterator<Item = (Owner, &ResourceKind)>
     members.chain(alone)
 }
 
-/// Every program of a group, and outside of them.
+/// Every exec resource, in a group or standalone.
 pub(crate) fn programs(config: &ClusterConfig) -> impl Iterator<Item = (Owner, &ExecConfig)> {
     kinds(config).filter_map(|(owner, kind)| match kind {
         ResourceKind::Exec(exec) => Some((owner, exec)),
@@ -165,8 +165,7 @@ fn commands(exec: &ExecConfig) -> impl Iterator<Item = (&'static str, &Vec<Strin
         .filter_map(|(key, command)| Some((key, command?)))
 }
 
-/// The file that a program's name means, if it can be run: a name with a slash is a path, any
-/// other is looked for in `PATH`.
+/// Resolves a program to an executable file. A name with a slash is a path; any other is searched in `PATH`.
 fn find_program(program: &str, base: &Path) -> Result<PathBuf, Wrong> {
     if program.contains('/') {
         let path = base.join(program);
@@ -186,14 +185,14 @@ fn find_program(program: &str, base: &Path) -> Result<PathBuf, Wrong> {
         })
 }
 
-/// The path that was split at its spaces, if its file is there.
+/// The path of an existing file that the command line split at its spaces.
 fn torn_path(command: &[String], base: &Path) -> Option<String> {
     let paths = (2..=command.len()).map(|words| command[..words].join(" "));
     let mut paths = paths.filter(|path| path.contains('/'));
     paths.find(|path| base.join(path).is_file())
 }
 
-/// What may be a path that was split at its space, though no file is there: a name without a folder, and a folder.
+/// Guesses a path that was split at a space, when no such file exists.
 fn perhaps_torn(command: &[String]) -> Option<String> {
     let [program, next, ..] = command else { return None };
     let goes_on = next.contains('/') && !next.starts_with(['/', '-', '.']) && !next.contains("://");
@@ -219,8 +218,7 @@ fn executable(path: &Path) -> Result<(), Wrong> {
     Ok(())
 }
 
-/// Makes the paths of scripts and working folders absolute: what is pushed to the cluster means
-/// the same path on every server.
+/// Makes the paths of scripts and working directories absolute, so that they mean the same on every server.
 pub(crate) fn make_absolute(config: &mut ClusterConfig, base: &Path) {
     let members = config.groups.values_mut().flat_map(|group| group.resources.values_mut());
     let alone = config.resources.values_mut().map(|definition| &mut definition.resource);
@@ -257,7 +255,7 @@ fn absolute_program(command: Option<&mut Vec<String>>, base: &Path) {
     let program = command.and_then(|command| command.first_mut());
     let Some(program) = program.filter(|program| program.contains('/')) else { return };
     let path = base.join(program.trim_start_matches("./"));
-    // A folder whose name is no UTF-8 keeps the relative path, which check_scripts finds.
+    // If the directory's name is not UTF-8, the path stays relative; `check_scripts` reports it.
     if let Some(path) = path.to_str() {
         *program = path.to_owned();
     }

@@ -1,5 +1,5 @@
-//! Command lines that a shell would read otherwise. Tasuki starts programs itself: `>`, `&&`, `$NAME` and `~`
-//! reach them as plain words, which does something, but hardly what was meant.
+//! Detects shell syntax in command lines. Tasuki runs programs without a shell, so they would receive `>`,
+//! `&&`, `$NAME` and `~` literally.
 
 /// Programs that read a command line after `-c`.
 const SHELLS: [&str; 7] = ["sh", "ash", "bash", "dash", "ksh", "mksh", "zsh"];
@@ -9,9 +9,9 @@ const SHELLS: [&str; 7] = ["sh", "ash", "bash", "dash", "ksh", "mksh", "zsh"];
 struct Word {
     /// As it is written.
     text: String,
-    /// Without what quotes protect from a shell altogether.
+    /// Without the characters that any quoting protects.
     bare: String,
-    /// Without what single quotes and backslashes protect: here names are replaced.
+    /// Without the characters that single quotes and backslashes protect; variables expand in the rest.
     soft: String,
 }
 
@@ -20,7 +20,7 @@ pub(crate) fn only_for_a_shell(line: &str) -> Option<String> {
     find(&split(line))
 }
 
-/// The same of a command that is written as a list of words.
+/// The same, for a command given as a list of arguments.
 pub(crate) fn word_for_a_shell(words: &[String]) -> Option<String> {
     let plain = |text: &String| Word { text: text.clone(), bare: text.clone(), soft: text.clone() };
     let words: Vec<Word> = words.iter().map(plain).collect();
@@ -52,7 +52,7 @@ fn is_replaced(word: &Word) -> bool {
         || word.bare.starts_with("~/")
 }
 
-/// What quotes hide is a zero byte in `bare` and `soft`.
+/// Each protected character becomes a NUL in `bare` and `soft`.
 fn split(line: &str) -> Vec<Word> {
     let mut words = Vec::new();
     let mut word = Word::default();

@@ -1,10 +1,10 @@
-//! The text of a configuration file, and where in it something stands.
+//! The text of a configuration file, locations in it, and the problems found so far.
 
 use std::{cell::RefCell, collections::BTreeSet, ops::Range};
 
 use crate::problem::{Code, Excerpt, Problem};
 
-/// Bytes of the text: how the TOML parser says where something is.
+/// A byte range of the text.
 pub(crate) type Span = Range<usize>;
 
 /// A text with the name of its file.
@@ -12,9 +12,9 @@ pub(crate) type Span = Range<usize>;
 pub(crate) struct Source {
     file: String,
     text: String,
-    /// Where each line begins: a file may have thousands of mistakes.
+    /// The offset of each line, because a file may have thousands of problems.
     lines: Vec<usize>,
-    /// Nobody sees the text: places in it would say nothing.
+    /// The text is generated, so locations in it are not shown.
     hidden: bool,
 }
 
@@ -25,7 +25,7 @@ impl Source {
         Self { file: file.to_owned(), text: text.to_owned(), lines, hidden: false }
     }
 
-    /// A text that nobody sees.
+    /// A generated text, whose problems have no line numbers.
     pub(crate) fn without_places(file: &str, text: &str) -> Self {
         Self { hidden: true, ..Self::new(file, text) }
     }
@@ -63,7 +63,7 @@ impl Source {
         self.text.get(span.clone())
     }
 
-    /// " in line 7", where lines say something.
+    /// " in line 7"; empty for a generated text.
     pub(crate) fn in_line(&self, span: &Span) -> String {
         if self.hidden { String::new() } else { format!(" in line {}", self.locate(span).0) }
     }
@@ -75,7 +75,7 @@ impl Source {
         (line, starts.map_or(0, |before| before + 1))
     }
 
-    /// The whole line of a place, without its end, and where in the text it begins.
+    /// The offset and text of the line that contains a span, without its newline.
     pub(crate) fn whole_line(&self, span: &Span) -> (usize, &str) {
         let start = self.lines.get(self.line(span.start) - 1).copied().unwrap_or(0);
         let line = self.text[start..].split('\n').next().unwrap_or_default();
@@ -108,11 +108,11 @@ fn floor_char(text: &str, at: usize) -> usize {
     at
 }
 
-/// The file being read, and what was wrong with it so far. Reading goes on after a problem, so
-/// that one run shows all of them.
+/// The file being read, and its problems so far. Reading continues after a problem, so that one run reports
+/// all of them.
 pub(crate) struct Reading {
     pub(crate) source: Source,
-    /// Programs of the cluster that is being changed: what was let through before stays so.
+    /// The start commands in the running configuration, which stay accepted.
     running: BTreeSet<Vec<String>>,
     problems: RefCell<Vec<Problem>>,
 }

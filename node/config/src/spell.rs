@@ -1,4 +1,4 @@
-//! What was probably meant, in the words of a remedy.
+//! Spelling suggestions for remedies.
 
 pub use tasuki_core::config::spelling::nearest;
 pub(crate) use tasuki_core::config::spelling::one_of;
@@ -8,7 +8,7 @@ pub(crate) fn did_you_mean(near: Option<&str>, otherwise: impl Into<String>) -> 
     near.map_or_else(|| otherwise.into(), |near| format!("did you mean `{near}`?"))
 }
 
-/// What somebody means who writes yes or no in another way.
+/// The boolean that a word such as `yes` or `off` stands for.
 pub(crate) fn truth(word: &str) -> Option<bool> {
     match word.to_lowercase().as_str() {
         "true" | "yes" | "on" | "y" | "1" => Some(true),

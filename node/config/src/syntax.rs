@@ -1,5 +1,4 @@
-//! What is no TOML, in words for those who wrote it: the parser says what it expected, and this what to
-//! type instead.
+//! Turns TOML syntax errors into messages that say what to type instead.
 
 use std::collections::BTreeSet;
 
@@ -27,22 +26,22 @@ const LISTS: [&str; 11] = [
     "witness",
 ];
 
-/// Reports each slip once, and says whether what is left of the file can still be judged.
+/// Reports each syntax error once, and returns whether the rest of the file can still be checked.
 pub(crate) fn report(reading: &Reading, errors: &[toml::de::Error]) -> bool {
     let whole = errors.iter().all(|error| error.message() == DUPLICATE_KEY);
     let mut lines = BTreeSet::new();
     for error in errors {
         let span = error.span().unwrap_or(0..0);
         let (line, section) = reading.source.line_and_section(&span);
-        // One slip often makes several errors: more in its line, or, for a section that is there
-        // twice, one for each of its keys. The first says it best.
+        // One mistake often causes several errors: more in its line or, for a duplicate section, one for each
+        // key. Report only the first.
         if lines.contains(&line) || lines.contains(&section) {
             continue;
         }
         lines.insert(line);
         let (code, slip) = if error.message() == DUPLICATE_KEY {
             let list = list_in_single_brackets(reading, &span);
-            // Who reads the sections says it once for all of them.
+            // The section reader reports this once for all of them.
             if whole && list.is_some() {
                 continue;
             }
@@ -94,7 +93,7 @@ fn slip(reading: &Reading, span: &Span, parser: &str) -> Slip {
     })
 }
 
-/// A character that looks like one of TOML's: word processors and web pages put them there.
+/// Detects a look-alike of a TOML character, as pasted from a word processor or a web page.
 fn character(start: usize, line: &str) -> Option<Slip> {
     let (at, found) = stray(line)?;
     let (name, instead) = look_alike(found)?;
@@ -115,7 +114,7 @@ fn character(start: usize, line: &str) -> Option<Slip> {
     })
 }
 
-/// The first look-alike outside of texts and comments, or in a text that nothing closes.
+/// The first look-alike outside strings and comments, or in an unterminated string.
 fn stray(line: &str) -> Option<(usize, char)> {
     let mut open = None;
     let mut inside = None;
@@ -136,7 +135,7 @@ fn stray(line: &str) -> Option<(usize, char)> {
     inside
 }
 
-/// What a character is called, and the one that was meant.
+/// The name of a look-alike, and the character that it resembles.
 fn look_alike(c: char) -> Option<(&'static str, Option<char>)> {
     Some(match c {
         '“' | '”' | '„' | '‟' | '«' | '»' | '″' => ("a curly quote", Some('"')),
@@ -145,13 +144,13 @@ fn look_alike(c: char) -> Option<(&'static str, Option<char>)> {
         '\u{2000}'..='\u{200a}' | '\u{205f}' | '\u{3000}' => ("a wide or narrow space", Some(' ')),
         '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{feff}' | '\u{ad}' => ("an invisible character", None),
         '–' | '—' | '−' | '‐' | '‑' => ("a dash", Some('-')),
-        // The full-width forms of ASCII stand in its order.
+        // The full-width forms are in ASCII order.
         '\u{ff01}'..='\u{ff5e}' => ("a full-width character", char::from_u32(u32::from(c) - 0xfee0)),
         _ => return None,
     })
 }
 
-/// A value without the quotes that it needs, or another language's word for yes or no.
+/// Detects an unquoted string, or a boolean in another spelling.
 fn value(start: usize, line: &str, at: usize) -> Option<Slip> {
     let from = line.get(..at)?.rfind(['=', ',', '[', '{']).map(|at| at + 1)?;
     // Not in a header, nor in a list over several lines.

@@ -1,14 +1,14 @@
-//! Durations with their unit: `500ms`, `1s`, `1.5s`, `2m`, `1h`, `7d`, `2w`; sizes with theirs: `4 GiB`, `500 MB`.
+//! Parses and formats durations (`500ms`, `1.5s`, `2m`, `1h`, `7d`, `2w`) and sizes (`4 GiB`, `500 MB`).
 
 use std::time::Duration;
 
 /// Milliseconds in each unit.
 const UNITS: [(&str, u64); 6] =
     [("ms", 1), ("s", 1000), ("m", 60_000), ("h", 3_600_000), ("d", 86_400_000), ("w", 604_800_000)];
-/// Nothing is written in a longer unit than hours.
+/// The number of units used for output: up to hours.
 const WRITTEN: usize = 4;
 
-/// Longer is a slip of the pen, and would overflow sums.
+/// A longer duration is probably a typo, and could overflow sums.
 const LONGEST: Duration = Duration::from_secs(30 * 24 * 3600);
 
 /// Why a text is not a duration.
@@ -34,7 +34,6 @@ impl DurationError {
     }
 }
 
-/// Reads a duration.
 pub(crate) fn parse_duration(text: &str) -> Result<Duration, DurationError> {
     let text = text.trim();
     let split = text.find(|c: char| !(c.is_ascii_digit() || c == '.')).unwrap_or(text.len());
@@ -91,7 +90,7 @@ const SIZES: [(&str, u64); 10] = [
     ("GB", 1_000_000_000),
     ("TB", 1_000_000_000_000),
 ];
-/// Sizes are written in the first of these only.
+/// The number of units used for output: the powers of two.
 const WRITTEN_SIZES: usize = 5;
 /// No disk is larger.
 const LARGEST: u64 = 1 << 50;
@@ -118,7 +117,7 @@ impl SizeError {
     }
 }
 
-/// Reads a size; `/s` after it, for rates, is left out of account.
+/// Parses a size, and ignores the suffix `/s` of a rate.
 pub(crate) fn parse_size(text: &str) -> Result<u64, SizeError> {
     let text = text.trim();
     let text = text.strip_suffix("/s").unwrap_or(text).trim_end();

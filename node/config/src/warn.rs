@@ -1,4 +1,4 @@
-//! What works, but not as well as its owner may believe.
+//! Warnings about settings that are valid but risky.
 
 mod agents;
 mod limits;
@@ -48,7 +48,7 @@ pub(crate) fn warnings(reading: &Reading, draft: &Draft) -> Vec<Problem> {
     warnings
 }
 
-/// The servers then talk to each other where clients are.
+/// Without an interconnect, cluster traffic shares the clients' network.
 fn no_interconnect(reading: &Reading, draft: &Draft) -> Option<Problem> {
     let first = draft.networks.first()?;
     let several = draft.servers.len() > 1;
@@ -107,7 +107,7 @@ fn voters(reading: &Reading, draft: &Draft, last: &Span) -> Option<Problem> {
     let votes = draft.votes();
     match votes {
         2 if draft.has_tie_break() => None,
-        // The witness would make things worse: without it, one server needs nobody.
+        // The witness lowers availability: without it, one server is its own quorum.
         2 if draft.servers.len() == 1 => Some(
             reading
                 .problem(

@@ -1,4 +1,4 @@
-//! The examples of the manual are files that the program takes.
+//! The examples in the manual are valid configurations.
 
 const BEGINNING: &str = r#"
 [cluster]

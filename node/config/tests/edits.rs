@@ -1,5 +1,4 @@
-//! One definition at a time: added, changed and deleted as an operator says it, with the checks of
-//! the file.
+//! Adding, changing and deleting one definition at a time, with the same checks as a file.
 
 use std::{env, fs, path::Path, time::Duration};
 

@@ -1,5 +1,5 @@
-//! Fencing devices: the manual's example is a file that is taken, what is written is read again, and
-//! secrets stay out of whatever is only shown.
+//! Fencing devices: the manual's example is valid, they survive a round trip, and displayed text has no
+//! secrets.
 
 use std::{path::PathBuf, time::Duration};
 

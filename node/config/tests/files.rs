@@ -1,4 +1,4 @@
-//! What needs a file system: loading, and the scripts that a configuration names.
+//! Tests that need a file system: loading a file, and checking its scripts.
 
 use std::{
     fs,

@@ -1,4 +1,4 @@
-//! A file as forms show it: what is typed into a field stands in the text, and nothing else moves.
+//! Forms: input into a field changes that key in the text, and nothing else.
 
 use tasuki_config::{
     form::{Field, Input, Part, Place, Written, listed},

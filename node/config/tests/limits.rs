@@ -1,4 +1,4 @@
-//! Keys of programs that came after types could have attributes called so, and what is said where they do nothing.
+//! Newer `exec` keys: they give way to user attributes of the same name, and warn where they have no effect.
 #![allow(clippy::unwrap_used)]
 
 use std::path::Path;

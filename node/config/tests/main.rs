@@ -1,4 +1,4 @@
-//! Configuration files, right and wrong: one program, one file a subject.
+//! The integration tests of the configuration file: one program, with one module for each subject.
 
 #![allow(clippy::unwrap_used)]
 

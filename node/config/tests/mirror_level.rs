@@ -1,5 +1,5 @@
-//! R33: a mirrored disk answers when both copies have a write, and there is no other level: what a file asks
-//! for besides is refused, whatever it is called.
+//! R33: a mirrored disk acknowledges a write only when both replicas have it. Keys that ask for a weaker
+//! level are rejected.
 
 use tasuki_config::{Code, parse};
 

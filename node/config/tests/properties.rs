@@ -1,4 +1,4 @@
-//! What must hold for any configuration, and for any text.
+//! Property tests over arbitrary configurations and arbitrary texts.
 
 use std::{
     collections::BTreeMap,

@@ -1,4 +1,4 @@
-//! The operator's own text stays what it is, whatever is changed in it.
+//! Edits preserve the operator's comments, order and formatting.
 
 use std::{fs, net::IpAddr, path::Path};
 

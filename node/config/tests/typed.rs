@@ -1,4 +1,4 @@
-//! Resources of a type that is a table: read, checked and written by it.
+//! Reading, checking and writing resources of table-driven types.
 #![allow(clippy::unwrap_used)]
 
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! What a witness is by default, and that it is written back as it was read.
+//! The defaults of a witness, and its round trip through the writer.
 
 use tasuki_config::{Code, parse, to_toml};
 use tasuki_core::config::{ClusterConfig, Role, TieBreak};

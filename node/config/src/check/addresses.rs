@@ -1,4 +1,4 @@
-//! Addresses: inside their network, and no two the same.
+//! Checks that addresses are unique and inside their networks.
 
 use std::{collections::BTreeMap, net::IpAddr};
 
@@ -12,7 +12,7 @@ use crate::{
     source::{Reading, Span},
 };
 
-/// Who has an address.
+/// The owner of an address.
 #[derive(Clone)]
 struct User {
     /// As an error names it: `server kiki`, `floating address web-ip`.
@@ -107,7 +107,7 @@ fn inside(reading: &Reading, address: &Spanned<IpAddr>, subnet: Subnet, network:
 /// Clients reach a floating address over a public network, and its prefix comes from there.
 fn in_public_network(reading: &Reading, draft: &Draft, address: &Spanned<IpAddr>) {
     let ip = *address.get_ref();
-    // A network that could not be read might be the one.
+    // The address might be in a network that failed to parse.
     if draft.networks.is_empty() || draft.networks.iter().any(|network| network.subnet.is_none()) {
         return;
     }

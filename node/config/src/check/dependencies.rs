@@ -1,4 +1,4 @@
-//! Resources that would wait for each other for ever.
+//! Detects dependency cycles among the resources of a group.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use crate::{
 
 struct Node<'a> {
     name: &'a Name,
-    /// What must be online before it, and where that is written; nowhere when it is the default.
+    /// Its dependencies, each with the name as written; `None` for one from the default order.
     before: Vec<(&'a str, Option<&'a Name>)>,
 }
 
@@ -25,7 +25,7 @@ pub(crate) fn check(reading: &Reading, group: &GroupDraft) {
 }
 
 fn nodes(group: &GroupDraft) -> BTreeMap<&str, Node<'_>> {
-    // The default order. As where the group runs, what has an order of its own is left out of it.
+    // As at run time, a resource with `depends_on` takes no part in the default order.
     let rank = |resource: &ResourceDraft| resource.kind.as_ref().and_then(KindDraft::rank);
     let mut nodes = BTreeMap::new();
     for resource in &group.resources {

@@ -1,5 +1,5 @@
-//! Fencing devices: that those named are there, that levels can confirm, and that a tie-break by fence
-//! has devices that prove a server off.
+//! Checks fencing: referenced devices exist, every level can confirm, and a tie-break by fencing has devices
+//! that prove a server is powered off.
 
 use std::collections::BTreeSet;
 
@@ -50,7 +50,7 @@ pub(crate) fn check(reading: &Reading, draft: &Draft) {
     tie_break(reading, draft);
 }
 
-/// An empty level would confirm without having done anything, and a device twice does it once.
+/// An empty level would confirm without fencing anything, and a repeated device acts only once.
 fn levels(reading: &Reading, server: &ServerDraft) {
     let name = label(server.name.as_ref());
     if server.fencing.iter().any(Vec::is_empty) {
@@ -79,7 +79,7 @@ fn levels(reading: &Reading, server: &ServerDraft) {
     }
 }
 
-/// R19: what breaks a tie must prove that the other server is off.
+/// R19: a device that breaks a tie must prove that the other server is powered off.
 fn tie_break(reading: &Reading, draft: &Draft) {
     let Some(place) = breaks_tie(draft) else { return };
     for server in &draft.servers {
@@ -120,7 +120,7 @@ fn tie_break(reading: &Reading, draft: &Draft) {
     }
 }
 
-/// Where it is said that a fence breaks the tie.
+/// The span of the key that makes fencing the tie-break.
 fn breaks_tie(draft: &Draft) -> Option<Span> {
     match draft.voting.as_ref().and_then(|votes| votes.tie_break.as_ref()) {
         Some(word) => (*word.get_ref() == TieBreakWord::Fence).then(|| word.span()),
@@ -131,7 +131,7 @@ fn breaks_tie(draft: &Draft) -> Option<Span> {
     }
 }
 
-/// Devices that no server has.
+/// Warns of devices that no server uses.
 pub(crate) fn idle(reading: &Reading, draft: &Draft) -> Vec<Problem> {
     let used: BTreeSet<&str> = draft
         .servers
@@ -156,7 +156,7 @@ impl FenceDraft {
         matches!(self.kind, Some(tasuki_core::config::FenceKind::Watchdog))
     }
 
-    /// One that was not understood may be meant to.
+    /// A device whose kind failed to parse gets the benefit of the doubt.
     fn may_prove_off(&self) -> bool {
         self.kind.as_ref().is_none_or(tasuki_core::config::FenceKind::proves_off)
     }
@@ -172,7 +172,7 @@ impl Draft {
         short.into_iter().map(|name| vec![name]).collect()
     }
 
-    /// Whether the short form in `[cluster]` breaks the tie of two, because nothing else does.
+    /// Whether `fence` of `[cluster]` is the tie-break: there are two voters and no other tie-break.
     pub(crate) fn fence_is_tie_break(&self) -> bool {
         let said = self.voting.as_ref().is_some_and(|votes| votes.tie_break.is_some());
         let short = self.cluster.as_ref().is_some_and(|cluster| cluster.fence.is_some());

@@ -1,4 +1,5 @@
-//! What Tasuki cannot stop, it does not start.
+//! Rejects `start` commands that go through another service manager, because Tasuki could not stop their
+//! programs.
 
 use crate::{
     draft::{Draft, KindDraft, label},

@@ -1,4 +1,5 @@
-//! Heartbeat paths taken together: what carries the votes, and how many servers a cable joins.
+//! Checks the heartbeat paths: one is a network, a serial line joins two servers, and no device is used
+//! twice.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +20,7 @@ pub(crate) fn check(reading: &Reading, draft: &Draft) {
 /// R21: serial lines and disks carry neither votes nor leases.
 fn no_network(reading: &Reading, draft: &Draft) {
     let Some(first) = draft.heartbeats.first() else { return };
-    // A path whose kind could not be read has been reported, and may be the one.
+    // A path whose kind failed to parse has been reported, and might be a network.
     if draft.heartbeats.iter().any(|path| matches!(path.kind, None | Some(HeartbeatKind::Lan))) {
         return;
     }

@@ -1,5 +1,5 @@
-//! Mirrored disks: enough servers, areas that nothing else uses, ports, and no voting file on one
-//! (R18).
+//! Checks mirrored disks: the number of servers, unique areas, mount points and ports, and that no voting
+//! file is on one (R18).
 
 use std::{
     collections::BTreeMap,
@@ -16,11 +16,11 @@ use crate::{
     spell::one_of,
 };
 
-/// Two copies. Wire format, maps and data path are made for four; but of three, the two that outlive a
-/// primary may each have another part of what it had acknowledged to nobody, and no map names that: a
-/// block could be read in one way, and after the next loss in another.
+/// The wire format, dirty maps and data path allow four replicas. But with three, the two that survive a
+/// primary may each hold different unacknowledged writes, which no map records: a block could change its
+/// content at the next failure.
 const COPIES: usize = 2;
-/// Whoever has no port of its own in the file.
+/// The web manager's default port.
 const WEB_PORT: u16 = 29003;
 
 pub(crate) fn check(reading: &Reading, draft: &Draft) {
@@ -152,7 +152,7 @@ fn per_server(reading: &Reading, draft: &Draft, group: &GroupDraft, name: &str, 
     }
 }
 
-/// A network that is named has to be there, with an address of every server that keeps a copy.
+/// The replication network must exist, and every server with a replica must have an address on it.
 fn network(reading: &Reading, draft: &Draft, group: &GroupDraft, name: &str, disk: &MirrorDraft) {
     let Some(network) = &disk.network else { return };
     let networks = Known::new("network", draft.networks.iter().map(|network| network.name.as_ref()));
@@ -181,7 +181,7 @@ fn network(reading: &Reading, draft: &Draft, group: &GroupDraft, name: &str, dis
     reading.add(problem);
 }
 
-/// Where two disks would be mounted, on servers that may have both.
+/// Reports two disks with one mount point and a server in common.
 fn mounts(reading: &Reading, draft: &Draft) {
     let mut seen: Vec<(&GroupDraft, &str, &Spanned<PathBuf>)> = Vec::new();
     for (group, name, disk) in disks(draft) {
@@ -210,7 +210,7 @@ fn mounts(reading: &Reading, draft: &Draft) {
     }
 }
 
-/// All disks of a server answer on one port, which nothing else has.
+/// All mirrored disks share one replication port, which nothing else may use.
 fn ports(reading: &Reading, draft: &Draft) {
     let Some(cluster) = &draft.cluster else { return };
     let mut used: BTreeMap<u16, String> = BTreeMap::from([
@@ -256,7 +256,7 @@ fn taken(reading: &Reading, used: &BTreeMap<u16, String>, port: &Spanned<u16>, n
     reading.add(problem);
 }
 
-/// R18: the halves of a mirrored volume can differ, so no vote may stand on one.
+/// R18: the replicas of a mirrored disk can diverge, so it must not hold a voting file.
 fn voting_files(reading: &Reading, draft: &Draft) {
     for file in draft.voting_files() {
         let path = file.get_ref();
@@ -280,7 +280,7 @@ fn voting_files(reading: &Reading, draft: &Draft) {
     }
 }
 
-/// R34: said once, at the first disk.
+/// R34: one warning, at the first disk.
 pub(crate) fn restart(reading: &Reading, draft: &Draft) -> Option<Problem> {
     let (_, name, disk) = disks(draft).next()?;
     let outlives = "a device that outlives the node process; this version has none";

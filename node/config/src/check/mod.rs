@@ -1,7 +1,6 @@
-//! Relations between sections: names that must be known and unique, addresses that must fit.
+//! Checks across sections: references, unique names, addresses and dependencies.
 //!
-//! Each check looks at what could be read; a value that was reported as wrong is absent here and
-//! causes no second report.
+//! A value that was already reported as invalid is absent from the draft, so it causes no second report.
 
 mod addresses;
 mod dependencies;
@@ -19,7 +18,7 @@ pub(crate) mod witnesses;
 
 use crate::{draft::Draft, source::Reading};
 
-/// More is not tested and would make the heartbeats alone a load.
+/// Larger clusters are untested, and their heartbeats alone would be a significant load.
 pub const MOST_SERVERS: usize = 32;
 
 pub(crate) fn check(reading: &Reading, draft: &Draft) {

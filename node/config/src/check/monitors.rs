@@ -1,4 +1,4 @@
-//! Monitors: that there is what they watch, and what they mend.
+//! Checks the targets and recovery targets of monitors.
 
 use std::collections::BTreeMap;
 
@@ -78,7 +78,6 @@ fn process_of(reading: &Reading, draft: &Draft, monitor: &str, target: &Name) {
     reading.add(problem);
 }
 
-/// A monitor of a mirrored disk watches one.
 fn disk_of(reading: &Reading, draft: &Draft, monitor: &str, target: &Name) {
     let word = target.get_ref().as_str();
     let named = |resource: &&ResourceDraft| resource.name.as_ref().is_some_and(|own| own.get_ref() == word);
@@ -98,7 +97,7 @@ fn disk_of(reading: &Reading, draft: &Draft, monitor: &str, target: &Name) {
     reading.add(problem);
 }
 
-/// A monitor that is told no address looks for that of its target.
+/// Without `address`, a `floating_ip` monitor checks the address of its target.
 fn address_of(reading: &Reading, draft: &Draft, monitor: &str, target: &Name) {
     let word = target.get_ref().as_str();
     let named = |resource: &&ResourceDraft| resource.name.as_ref().is_some_and(|own| own.get_ref() == word);
@@ -118,7 +117,7 @@ fn address_of(reading: &Reading, draft: &Draft, monitor: &str, target: &Name) {
     reading.add(problem);
 }
 
-/// Where the monitors stand that others count.
+/// The span of `monitors` in each `multi` monitor.
 pub(crate) fn places(draft: &Draft) -> BTreeMap<String, Span> {
     let place = |monitor: &MonitorDraft| match &monitor.kind {
         Some(MonitorKindDraft::Look(_, places)) => {
@@ -129,8 +128,8 @@ pub(crate) fn places(draft: &Draft) -> BTreeMap<String, Span> {
     draft.monitors.iter().filter_map(place).collect()
 }
 
-/// What only the whole configuration shows, as some monitors come by themselves: that there are those which
-/// another one counts, and that they look themselves.
+/// A `multi` monitor may count only monitors that exist and are not `multi` themselves. This needs the
+/// assembled configuration, because some monitors are added automatically.
 pub(crate) fn check_counted(reading: &Reading, places: &BTreeMap<String, Span>, config: &ClusterConfig) {
     let counts = |name: &MonitorName| {
         config.monitors.get(name).is_some_and(|monitor| counted(&monitor.kind).next().is_some())

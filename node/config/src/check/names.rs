@@ -1,4 +1,4 @@
-//! Names: what they may look like, and that no two are the same.
+//! Checks the syntax and uniqueness of names.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ const LONGEST_NAME: usize = 63;
 enum Rule {
     HostName,
     Word,
-    /// What has names such as `ora.listener.type` in older configurations.
+    /// Allows Oracle Clusterware names such as `ora.listener.type`.
     Dotted,
 }
 
@@ -97,7 +97,7 @@ pub(crate) fn check(reading: &Reading, draft: &Draft) {
     }
 }
 
-/// Blocks of voting files and instances of resources go by the servers' numbers.
+/// Server numbers must be unique: they index the blocks of voting files and the instances of resources.
 fn numbers(reading: &Reading, draft: &Draft) {
     let mut seen: BTreeMap<u32, &str> = BTreeMap::new();
     let numbers = draft.numbers();
@@ -169,7 +169,7 @@ fn found(word: &str, rule: Rule) -> String {
     }
 }
 
-/// The nearest name that could be used.
+/// Suggests the nearest valid name.
 fn suggestion(word: &str, rule: Rule) -> String {
     let host = word.split('.').next().unwrap_or_default();
     let word = if rule == Rule::HostName { host.to_lowercase() } else { word.to_owned() };
@@ -179,7 +179,7 @@ fn suggestion(word: &str, rule: Rule) -> String {
     if plain.is_empty() { "give it a name".to_owned() } else { format!("use \"{plain}\"") }
 }
 
-/// A list in which no name stands twice.
+/// Reports names that a list repeats.
 fn once<'a>(reading: &Reading, names: impl IntoIterator<Item = &'a Name>, what: &str) {
     let mut seen: Vec<&Name> = Vec::new();
     for name in names {

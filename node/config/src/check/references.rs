@@ -1,4 +1,4 @@
-//! Names that must name something: networks, servers, server pools, resources.
+//! Checks references to networks, servers, server pools and resources.
 
 use tasuki_core::config::pool::{FREE, GENERIC};
 
@@ -11,7 +11,7 @@ use crate::{
 
 pub(crate) fn check(reading: &Reading, draft: &Draft) {
     let networks = Known::new("network", draft.networks.iter().map(|network| network.name.as_ref()));
-    // A witness is not unknown: that it is no server is said elsewhere.
+    // A witness in place of a server is reported by `witnesses`.
     let servers = Known::new("server", draft.servers.iter().map(|server| server.name.as_ref()))
         .but(draft.witnesses.iter().filter_map(|witness| witness.name.as_ref()));
     let pools = draft.pools.iter().map(|pool| pool.name.as_ref());
@@ -97,14 +97,14 @@ fn in_group(reading: &Reading, servers: &Known<'_>, group: &GroupDraft) {
     }
 }
 
-/// The names that may be used for one kind of thing.
+/// The defined names of one kind.
 pub(super) struct Known<'a> {
     kind: &'static str,
     names: Vec<&'a str>,
-    /// Some have no readable name, or there are none at all: that is the mistake, it has been
-    /// reported, and an unknown name may well be the one that is missing.
+    /// False if a name failed to parse or there are none. That has been reported, and an unknown name may be
+    /// the missing one.
     complete: bool,
-    /// Names of something else, with which somebody else finds fault.
+    /// Names of another kind, which another check reports.
     others: Vec<&'a str>,
 }
 
@@ -116,18 +116,18 @@ impl<'a> Known<'a> {
         Self { kind, names, complete, others: Vec::new() }
     }
 
-    /// All that there is, and nothing else.
+    /// A set that is complete even if it is empty.
     pub(super) fn all(kind: &'static str, names: impl Iterator<Item = &'a str>) -> Self {
         Self { kind, names: names.collect(), complete: true, others: Vec::new() }
     }
 
-    /// But for these, which are not looked for.
+    /// Suppresses reports for these names.
     pub(super) fn but(mut self, others: impl Iterator<Item = &'a Name>) -> Self {
         self.others = others.map(|name| name.get_ref().as_str()).collect();
         self
     }
 
-    /// With one more, which is there without being defined.
+    /// Adds a predefined name.
     pub(super) fn with(mut self, name: &'a str) -> Self {
         self.complete |= self.names.is_empty();
         self.names.push(name);
@@ -153,7 +153,7 @@ impl<'a> Known<'a> {
     }
 }
 
-/// A server that cannot be heard on a path would look lost on it for ever.
+/// Without an address on a heartbeat network, a server would always appear down on that path.
 fn heartbeat_addresses(reading: &Reading, draft: &Draft, networks: &Known<'_>, network: &Name) {
     let word = network.get_ref();
     for server in &draft.servers {

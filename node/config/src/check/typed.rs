@@ -1,4 +1,4 @@
-//! Resources of types that are tables: what their type finds wrong with them gets its place in the file.
+//! Runs the checks of table-driven resource types and maps their faults to spans in the file.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ use crate::{
     source::{Reading, Span},
 };
 
-/// Where the values of such resources stand, by resource and attribute.
+/// The span of each value, by resource and attribute.
 pub(crate) type Values = BTreeMap<(String, &'static str), Span>;
 
 pub(crate) fn places(draft: &Draft) -> Values {
@@ -60,7 +60,7 @@ pub(crate) fn check(reading: &Reading, values: &Values, config: &ClusterConfig) 
     for (name, resource) in members.chain(alone) {
         end_points_faults(name, resource).into_iter().for_each(|fault| report(name, fault));
     }
-    // What stands outside of every group is checked as the group that its first instance is.
+    // A standalone resource is checked as the group of its first instance.
     let typed = |definition: &ResourceDefinition| matches!(definition.resource.kind, ResourceKind::Typed(_));
     let instances = if config.resources.values().any(typed) { units(config) } else { BTreeMap::new() };
     let is_first = |unit: &&GroupConfig| unit.instance.as_ref().is_some_and(|instance| instance.number == 1);

@@ -1,4 +1,4 @@
-//! Voting files and the tie-break: an odd number of different files, and what the tie-break needs.
+//! Checks the voting files (distinct, an odd number) and the prerequisites of the tie-break.
 
 use std::{collections::BTreeMap, path::PathBuf};
 
@@ -10,9 +10,9 @@ use crate::{
     source::{Reading, Span},
 };
 
-/// As in the reference system.
+/// The same limit as in Oracle Clusterware.
 const MOST_FILES: usize = 15;
-/// The names of all files together stand in every block of the register, twice.
+/// In bytes. Every block of the register holds the paths of all files, twice.
 const LONGEST_NAMES: usize = 1400;
 
 pub(crate) fn check(reading: &Reading, draft: &Draft) {
@@ -108,7 +108,7 @@ fn tie_break(reading: &Reading, draft: &Draft) {
     reading.add(problem);
 }
 
-/// The weak tie-break is said loudly.
+/// Warns that `unsafe_ping` allows split brain.
 pub(crate) fn unsafe_ping(reading: &Reading, draft: &Draft) -> Option<Problem> {
     let word = draft.voting.as_ref()?.tie_break.as_ref()?;
     if *word.get_ref() != TieBreakWord::UnsafePing {
@@ -128,14 +128,14 @@ pub(crate) fn unsafe_ping(reading: &Reading, draft: &Draft) -> Option<Problem> {
 }
 
 impl Draft {
-    /// All voting files, whichever way they are given.
+    /// The voting files of `[cluster]` and `[votes]`.
     pub(crate) fn voting_files(&self) -> Vec<Spanned<PathBuf>> {
         let long = self.voting.iter().flat_map(|votes| votes.files.iter().cloned());
         let short = self.cluster.iter().filter_map(|cluster| cluster.voting_file.clone());
         short.chain(long).collect()
     }
 
-    /// Whether two servers that lose each other need not both stop.
+    /// Whether one of two partitioned servers can continue.
     pub(crate) fn has_tie_break(&self) -> bool {
         match self.voting.as_ref().and_then(|votes| votes.tie_break.as_ref()) {
             Some(word) => *word.get_ref() != TieBreakWord::None,

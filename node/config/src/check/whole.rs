@@ -1,6 +1,5 @@
-//! What only the whole configuration shows: dependencies that could never be met, and server pools
-//! that could never be filled. What is wrong is found by the core; here it gets its place in the
-//! file.
+//! Runs the core's checks of the assembled configuration (unsatisfiable dependencies and server pools) and
+//! maps their faults to spans in the file.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,13 +16,13 @@ use crate::{
     source::{Reading, Span},
 };
 
-/// Where dependencies and pools stand.
+/// The spans of dependencies and pools.
 pub(crate) struct Places {
     dependencies: BTreeMap<Place, Span>,
-    /// The names of pools, and their `min`.
+    /// The spans of each pool's name and `min`.
     pools: BTreeMap<String, (Span, Option<Span>)>,
     typed: typed::Values,
-    /// What monitors count, by their names.
+    /// The span of `monitors` in each `multi` monitor.
     counted: BTreeMap<String, Span>,
     voting_witness: Option<(String, Span)>,
 }
@@ -62,7 +61,7 @@ fn spans<T>(placed: &[Placed<T>]) -> Vec<Span> {
     placed.iter().map(|(_, span)| span.clone()).collect()
 }
 
-/// Reports what is wrong, and answers what is only doubtful.
+/// Reports errors and returns warnings.
 pub(crate) fn check(reading: &Reading, places: &Places, config: &ClusterConfig) -> Vec<Problem> {
     typed::check(reading, &places.typed, config);
     monitors::check_counted(reading, &places.counted, config);
@@ -74,7 +73,7 @@ pub(crate) fn check(reading: &Reading, places: &Places, config: &ClusterConfig) 
         witness.and_then(|witness| witnesses::knows_secrets(reading, witness, config)).into_iter().collect();
     let mut missing = BTreeSet::new();
     for found in problems(config) {
-        // What an address asks of its network by itself stands at one place, and is missing once.
+        // The implicit dependencies of an address on its network share one span, and are reported once.
         let place = places.dependencies.get(&found.place).map(|span| (span.start, span.end));
         if matches!(found.fault, GraphFault::NoResource { .. }) && place.is_some_and(|at| !missing.insert(at))
         {
@@ -109,7 +108,7 @@ fn dependency(reading: &Reading, places: &Places, found: &GraphProblem) -> Probl
         .remedy(found.fault.remedy())
 }
 
-/// The key at which a dependency stands: a list of them, or that of an address which brings it.
+/// The key that a dependency comes from: a dependency list, or the key of an address that implies it.
 fn config_word(places: &Places, found: &GraphProblem, span: &Span) -> &'static str {
     if let Some(((_, key), _)) = places.typed.iter().find(|(_, own)| *own == span) {
         return key;
@@ -130,7 +129,7 @@ fn pool(reading: &Reading, places: &Places, found: &PoolProblem) {
     let span = match &found.fault {
         PoolFault::Reserved(_) => name,
         PoolFault::MinAboveMax { .. } | PoolFault::TooFew { .. } => min.as_ref().unwrap_or(name),
-        // Names that name nothing are reported with those of all other sections.
+        // Undefined references are reported by `references`.
         PoolFault::NoServer { .. } | PoolFault::Unknown { .. } => return,
     };
     let problem = reading

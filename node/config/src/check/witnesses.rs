@@ -1,5 +1,5 @@
-//! Witnesses: that each can be reached, that nothing is to run there, and that one of them at most
-//! keeps the tie-break record.
+//! Checks witnesses: each has its own address and runs no resources, and at most one stores the tie-break
+//! record.
 
 use std::{collections::BTreeMap, net::IpAddr};
 
@@ -33,13 +33,13 @@ pub(crate) fn check(reading: &Reading, draft: &Draft) {
     }
 }
 
-/// The first that votes, and where it stands.
+/// The name and span of the first voting witness.
 pub(super) fn voting(draft: &Draft) -> Option<(String, Span)> {
     let witness = draft.witnesses.iter().find(|witness| draft.kind_of(witness) == WitnessKind::Voter)?;
     Some((label(witness.name.as_ref()).to_owned(), witness.span.clone()))
 }
 
-/// Whoever votes keeps the registry, with all passwords that stand in the configuration.
+/// A voter stores the registry, including every password in the configuration.
 pub(super) fn knows_secrets(
     reading: &Reading,
     (name, span): &(String, Span),
@@ -73,7 +73,7 @@ pub(super) fn knows_secrets(
     })
 }
 
-/// A witness on the address of a server would be lost together with it.
+/// A witness at the address of a server would fail together with it.
 fn addresses(reading: &Reading, draft: &Draft) {
     let mut users: BTreeMap<IpAddr, (String, std::ops::Range<usize>)> = BTreeMap::new();
     for server in &draft.servers {
@@ -104,7 +104,7 @@ fn addresses(reading: &Reading, draft: &Draft) {
     }
 }
 
-/// Lists of servers in which somebody named a witness.
+/// Reports witnesses in lists of servers.
 fn nothing_runs_there(reading: &Reading, draft: &Draft) {
     let groups = draft.groups.iter().map(|group| (format!("group {}", group.label()), &group.servers));
     let pools = draft.pools.iter().map(|pool| (format!("pool {}", label(pool.name.as_ref())), &pool.servers));
@@ -136,7 +136,7 @@ pub(super) fn is_witness(draft: &Draft, name: &Name) -> bool {
         && draft.witnesses.iter().any(|witness| called(witness.name.as_ref()))
 }
 
-/// A witness that keeps a record which nobody would read.
+/// Warns of a witness whose tie-break record is never used.
 pub(crate) fn idle(reading: &Reading, draft: &Draft) -> Option<Problem> {
     let register: &WitnessDraft = draft.registers().next()?;
     let votes = draft.votes();
@@ -157,7 +157,7 @@ pub(crate) fn idle(reading: &Reading, draft: &Draft) -> Option<Problem> {
 }
 
 impl Draft {
-    /// What a witness is, when the file does not say.
+    /// The configured kind of a witness, or its default.
     pub(crate) fn kind_of(&self, witness: &WitnessDraft) -> WitnessKind {
         let by_count = if self.servers.len() <= 2 { WitnessKind::Register } else { WitnessKind::Voter };
         witness.kind.as_ref().map_or(by_count, |kind| *kind.get_ref())

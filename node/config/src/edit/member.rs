@@ -1,4 +1,4 @@
-//! A resource added to a group.
+//! Adds a resource to a group.
 
 use tasuki_core::config::ClusterConfig;
 
@@ -10,11 +10,10 @@ use crate::{
     write::{Sheet, render, sheets},
 };
 
-/// Adds a resource to a group, with its attributes given as text as for
-/// [`edit_define`](super::edit_define).
+/// Adds a resource to a group. Attributes are given as text, as for [`edit_define`](super::edit_define).
 ///
 /// # Errors
-/// That there is no such group, or everything that would be wrong with the configuration then.
+/// The group does not exist, or the result is invalid.
 pub fn edit_member_add(
     config: &ClusterConfig,
     group: &str,

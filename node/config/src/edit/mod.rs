@@ -1,8 +1,8 @@
-//! Changes of a configuration one definition at a time: what `tasuki resource add`, `type modify`,
-//! `pool delete` and their like do to the configuration of a running cluster.
+//! Edits a configuration one definition at a time, for `tasuki resource add`, `type modify`, `pool delete`
+//! and similar commands.
 //!
-//! The configuration is written as its file, the change is made there, and the result is read with
-//! the very checks that a file gets. Problems name the attribute instead of a line.
+//! The configuration is written as TOML, changed, and parsed again with the same checks as a file. Problems
+//! name the attribute instead of a line.
 
 mod member;
 mod server;
@@ -30,7 +30,7 @@ use crate::{
     write::{Item, Sheet, render, sheets},
 };
 
-/// What can be added, changed and deleted by itself.
+/// The kinds of definition that can be added, changed and deleted individually.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// A resource. Members of groups can be changed and deleted, but not added.
@@ -71,10 +71,10 @@ impl Kind {
 
 pub(crate) const MEMBER: &str = "[[group.resource]]";
 
-/// Adds what a part of a file says: the keys of one section, with or without its header.
+/// Adds a definition from TOML: the keys of one section, with or without its header.
 ///
 /// # Errors
-/// Everything that would be wrong with the configuration then.
+/// The result is invalid.
 pub fn edit_add(config: &ClusterConfig, kind: Kind, toml: &str) -> Result<ClusterConfig, ConfigErrors> {
     let source = format!("{} add", kind.word());
     let header = if toml.trim_start().starts_with("[[") { "" } else { kind.header() };
@@ -83,12 +83,11 @@ pub fn edit_add(config: &ClusterConfig, kind: Kind, toml: &str) -> Result<Cluste
     only(config, kind, edited, &source)
 }
 
-/// Adds a definition whose attributes are given as text: each value is read as what its attribute
-/// is. Names of attributes may also be those of the reference (`CHECK_INTERVAL`); a duration without
-/// a unit is in seconds, as there.
+/// Adds a definition from attributes given as text, each parsed according to its kind. As in Oracle
+/// Clusterware, names may be in capitals (`CHECK_INTERVAL`), and a duration without a unit is in seconds.
 ///
 /// # Errors
-/// Everything that would be wrong with the configuration then.
+/// The result is invalid.
 pub fn edit_define(
     config: &ClusterConfig,
     kind: Kind,
@@ -104,12 +103,11 @@ pub fn edit_define(
     only(config, kind, edited, &source)
 }
 
-/// Changes some attributes of a definition, given as text as for [`edit_define`]. An empty text
-/// takes the attribute out, so that its default holds again. `recovery.restarts` and its like change
-/// one entry of a table.
+/// Changes attributes of a definition, given as for [`edit_define`]. An empty value restores the default. A
+/// dotted name such as `recovery.restarts` changes one entry of a table.
 ///
 /// # Errors
-/// That there is no such definition, or everything that would be wrong with the configuration then.
+/// The definition does not exist, or the result is invalid.
 pub fn edit_modify(
     config: &ClusterConfig,
     kind: Kind,
@@ -138,7 +136,7 @@ pub fn edit_modify(
 /// Deletes a definition.
 ///
 /// # Errors
-/// That there is no such definition, or what still needs it.
+/// The definition does not exist, or is still in use.
 pub fn edit_delete(config: &ClusterConfig, kind: Kind, name: &str) -> Result<ClusterConfig, ConfigErrors> {
     let source = format!("{} delete", kind.word());
     let mut all = sheets(config);
@@ -147,7 +145,7 @@ pub fn edit_delete(config: &ClusterConfig, kind: Kind, name: &str) -> Result<Clu
         Kind::Resource => Some(Subject::Resource(name.into())),
         Kind::Type => Some(Subject::Type(name.into())),
         Kind::Pool => Some(Subject::Pool(name.into())),
-        Kind::Monitor => None, // nothing names one
+        Kind::Monitor => None, // nothing refers to a monitor
     };
     let needed: Vec<String> = subject
         .map(|subject| dependents_of(config, &subject))
@@ -189,7 +187,7 @@ fn change(
     source: &str,
 ) -> Result<(), ConfigErrors> {
     let tree = TypeTree::new(&config.types).unwrap_or_else(|_| TypeTree::built_in());
-    // What a value is depends on the type, wherever among the changes that stands.
+    // The type decides how values are parsed, wherever it is in the list of changes.
     let type_name = changes.iter().find(|(key, _)| typed::key(key) == "type").map(|(_, text)| text.clone());
     let type_name = type_name.or_else(|| sheet.text_of("type")).unwrap_or_default();
     for (given, text) in changes {
@@ -202,7 +200,7 @@ fn change(
             return Err(ConfigErrors::one(problem));
         }
         if key == "script_timeout" {
-            // It speaks for those that are not given beside it.
+            // `script_timeout` replaces the timeouts that the same change does not set.
             for other in ["start_timeout", "stop_timeout", "check_timeout"] {
                 sheet.lines.retain(|(line, _)| line != other);
             }
@@ -228,7 +226,7 @@ fn only(
                 let old = before.groups.get(name).map(|old| old.resources.clone());
                 group.resources = old.unwrap_or_default();
             }
-            // Those of mirrored disks come and go with these.
+            // The monitors of mirrored disks are added and removed with their disks.
             let by_itself = |monitors: &BTreeMap<MonitorName, MonitorConfig>| -> BTreeMap<_, _> {
                 let others = monitors.iter().filter(|(_, monitor)| !monitor.kind.is_of_mirror());
                 others.map(|(name, monitor)| (name.clone(), monitor.clone())).collect()
@@ -237,7 +235,7 @@ fn only(
                 masked.monitors.clone_from(&before.monitors);
             }
         }
-        // What a type gives, its resources have.
+        // A change of a type also changes its resources.
         Kind::Type => {
             masked.types.clone_from(&before.types);
             masked.resources.clone_from(&before.resources);
@@ -258,7 +256,7 @@ fn only(
 }
 
 impl Sheet {
-    /// What stands behind a key as text.
+    /// The value of a key as text.
     fn text_of(&self, key: &str) -> Option<String> {
         let (_, item) = self.lines.iter().find(|(line, _)| line == key)?;
         match item {
@@ -267,8 +265,7 @@ impl Sheet {
         }
     }
 
-    /// Gives a key another value, or none. `a.b` is the entry `b` of the table `a`, when there is
-    /// one.
+    /// Sets or removes a key. `a.b` is the entry `b` of the table `a`, if that table exists.
     fn set(&mut self, key: &str, value: Option<String>) {
         if let Some((table, entry)) = key.split_once('.')
             && let Some((_, Item::Table(entries))) = self.lines.iter_mut().find(|(line, _)| line == table)

@@ -1,4 +1,4 @@
-//! Servers that come and go while the cluster runs.
+//! Adds servers to, and removes them from, the configuration of a running cluster.
 
 use std::{collections::BTreeMap, net::IpAddr};
 
@@ -18,18 +18,18 @@ use crate::{
 pub struct NewServer {
     /// Its name.
     pub name: String,
-    /// For people.
+    /// Free text.
     pub comment: String,
     /// Its address on each network.
     pub addresses: BTreeMap<NetworkName, IpAddr>,
-    /// What it may be lost together with.
+    /// Its failure domain.
     pub domain: Option<String>,
 }
 
 /// Adds a server, with a number above all others.
 ///
 /// # Errors
-/// Everything that would be wrong with the configuration then.
+/// The result is invalid.
 pub fn edit_server_add(config: &ClusterConfig, new: &NewServer) -> Result<ClusterConfig, ConfigErrors> {
     let source = "server add";
     let name = ServerName::new(new.name.as_str());
@@ -51,7 +51,7 @@ pub fn edit_server_add(config: &ClusterConfig, new: &NewServer) -> Result<Cluste
         fencing: Vec::new(),
     };
     let mut edited = config.clone();
-    // The web manager's own group is on all of them.
+    // The web manager's group may run on every server.
     if let Some(web) =
         edited.groups.get_mut(&WEB_GROUP.into()).filter(|web| web_address(WEB_GROUP, web).is_some())
     {
@@ -61,10 +61,10 @@ pub fn edit_server_add(config: &ClusterConfig, new: &NewServer) -> Result<Cluste
     Ok(parse_unnumbered(&to_toml(&edited), source, config)?.config)
 }
 
-/// Takes a server out of everything that names it.
+/// Removes a server and every reference to it.
 ///
 /// # Errors
-/// What needs it, or what would be wrong with the configuration then.
+/// The server is still in use, or the result is invalid.
 pub fn edit_server_remove(config: &ClusterConfig, gone: &ServerName) -> Result<ClusterConfig, ConfigErrors> {
     let source = "server remove";
     let edited = config.without_server(gone).map_err(|needs| ConfigErrors::one(needed(gone, &needs)))?;

@@ -1,4 +1,4 @@
-//! From attributes given as text to what the file would have.
+//! Converts attributes given as text to TOML keys and values.
 
 use tasuki_core::{
     config::{ValueKind, type_tree::TypeTree},
@@ -9,28 +9,28 @@ use tasuki_core::{
 use super::Kind;
 use crate::write::text::{inline, quoted, quoted_key, texts};
 
-/// The key of the file for a name that may be that of the reference.
+/// The TOML key for an attribute name, which may be in Oracle Clusterware's spelling.
 pub(super) fn key(given: &str) -> String {
     let given = given.trim();
     let named = |one: &BuiltIn| one.reference().eq_ignore_ascii_case(given);
     if let Some((_, attribute)) = types::attributes().find(|(_, one)| named(one)) {
         return attribute.name.to_owned();
     }
-    // Names of variables and servers behind the point stay as they are.
+    // Variable and server names after the dot keep their case.
     match given.split_once('.') {
         Some((table, entry)) => format!("{}.{}", table.to_lowercase(), quoted_key(entry)),
         None => given.to_lowercase(),
     }
 }
 
-/// Whether a text can stand as a key in a file.
+/// Whether the text is a valid TOML key.
 pub(super) fn is_key(key: &str) -> bool {
     let bare = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
     let (first, entry) = key.split_once('.').map_or((key, None), |(first, entry)| (first, Some(entry)));
     !first.is_empty() && first.chars().all(bare) && entry.is_none_or(|entry| entry != "\"\"")
 }
 
-/// The value as the file has it; nothing for an empty text.
+/// The value as TOML; `None` for an empty text.
 pub(super) fn value(kind: Kind, tree: &TypeTree, type_name: &str, key: &str, text: &str) -> Option<String> {
     let text = text.trim();
     if text.is_empty() {
@@ -101,7 +101,7 @@ fn of_kind(kind: AttributeKind) -> Shape {
     }
 }
 
-/// What cannot be read as what it should be stays text: the checks of the file say what is wrong.
+/// A text that does not parse stays a string, for the configuration's checks to report.
 pub(crate) fn integer(text: &str) -> String {
     text.parse::<i64>().map_or_else(|_| quoted(text), |number| number.to_string())
 }

@@ -1,4 +1,4 @@
-//! Changes of a file's text: one field, or one section. Everything else stays as it is.
+//! Changes one field or section of a file's text, and preserves the rest.
 
 use std::ops::Range;
 
@@ -9,7 +9,7 @@ use crate::{
 };
 
 impl Written<'_> {
-    /// The text in which a field has what was typed. Nothing typed takes its key out.
+    /// The text with a field set to `typed`. An empty value removes the key.
     #[must_use]
     pub fn set(&self, place: Place, field: &Field, typed: &str) -> String {
         let was = self.behind(place, &field.key);
@@ -21,13 +21,13 @@ impl Written<'_> {
         }
     }
 
-    /// The text in which a name is empty for a while, and keeps its place.
+    /// The text with the section's name emptied, but its key kept in position.
     #[must_use]
     pub fn unnamed(&self, place: Place) -> String {
         self.put(place, "name", Some(quoted("")))
     }
 
-    /// The text with another section, and where that is.
+    /// The text with a new section, and that section's place.
     #[must_use]
     pub fn add(&self, part: Part, group: usize) -> (String, Place) {
         let place = Place { part, group, number: self.count(part, group) };
@@ -52,7 +52,7 @@ impl Written<'_> {
         (self.changed(vec![edit]), place)
     }
 
-    /// The text without a section, and what is inside of it.
+    /// The text without a section and its subsections.
     #[must_use]
     pub fn remove(&self, place: Place) -> String {
         self.find(place).map_or_else(
@@ -61,13 +61,13 @@ impl Written<'_> {
         )
     }
 
-    /// The text without a key, also one that no field is for.
+    /// The text without a key, which need not have a field.
     #[must_use]
     pub fn without(&self, place: Place, key: &str) -> String {
         self.put(place, key, None)
     }
 
-    /// The text in which a section stands before the one that is before it now.
+    /// The text with a section moved before its predecessor.
     #[must_use]
     pub fn earlier(&self, place: Place) -> String {
         let before = place.number.checked_sub(1).and_then(|number| self.find(Place { number, ..place }));
@@ -81,7 +81,7 @@ impl Written<'_> {
         let (first, second) = (reach(first), reach(second));
         let text = |at: &Range<usize>| {
             let text = &self.layout.text[at.clone()];
-            // The last line of a file may have no end.
+            // The last line may lack a newline.
             let end = if text.ends_with('\n') || !text.starts_with(['\n', '[', '#']) { "" } else { "\n" };
             format!("{text}{end}")
         };
@@ -89,10 +89,10 @@ impl Written<'_> {
         self.changed(vec![(first, other), (second, one)])
     }
 
-    /// The text in which a key, or an entry of its table, has this value, as TOML has it.
+    /// The text with a key, or an entry of its table, set to a TOML value.
     fn put(&self, place: Place, key: &str, new: Option<String>) -> String {
         let edits = match (self.find(place), new) {
-            // Without its last key it would only be wrong.
+            // A section without keys would be invalid.
             (Some(section), None)
                 if place.part.is_single()
                     && place.part != Part::Cluster
@@ -130,7 +130,7 @@ impl Written<'_> {
         }
     }
 
-    /// One key of a table, wherever that stands: under a header, between braces, or spread over keys with dots.
+    /// Edits one key of a table, whether that has a header, is inline or uses dotted keys.
     fn entry(&self, table: &Value<'_>, key: &str, new: Option<String>) -> Vec<Edit> {
         let (layout, text) = (self.layout, self.layout.text);
         let inline = text[table.span().start..].starts_with('{');
@@ -164,7 +164,7 @@ impl Written<'_> {
                 None => vec![(table.span(), format!("{{ {} }}", line(key, &new)))],
             },
             (None, Some(new)) => {
-                // Keys with dots go on as they began.
+                // Keep the dotted style.
                 let first = table.get_ref().as_table().and_then(|table| table.keys().next());
                 let first = first.filter(|_| !layout.is_section(table)).map(|key| key.span().start);
                 let begun = first.map_or("", |first| &text[layout.line_start(first)..first]);
@@ -174,12 +174,12 @@ impl Written<'_> {
         }
     }
 
-    /// A section with all that is its own.
+    /// The range of a section and its subsections.
     fn all_of(&self, section: &Value<'_>) -> Range<usize> {
         if self.layout.is_section(section) { self.layout.whole(section) } else { self.cut(section.span()) }
     }
 
-    /// An entry of a list or table on one line, with the comma that goes with it.
+    /// The range of an entry of an inline list or table, with its comma.
     fn cut(&self, at: Range<usize>) -> Range<usize> {
         let (before, after) = (&self.layout.text[..at.start], &self.layout.text[at.end..]);
         if let Some(rest) = after.trim_start().strip_prefix(',') {
@@ -191,14 +191,14 @@ impl Written<'_> {
         }
     }
 
-    /// Only the names that have changed: the others keep how they are written.
+    /// Rewrites only the entries that changed, so that the others keep their formatting.
     fn set_pairs(&self, place: Place, key: &str, was: &str, typed: &str) -> String {
         let (old, new) = (read_pairs(was), read_pairs(typed));
         let gone = old.iter().filter(|(name, _)| new.iter().all(|(other, _)| other != name));
         let gone = gone.map(|(name, _)| (name, None));
         let other =
             new.iter().filter(|pair| !old.contains(pair)).map(|(name, value)| (name, Some(quoted(value))));
-        // What comes first is there before anything goes: a table without entries would go with them.
+        // Add before removing: a table disappears with its last entry.
         other.chain(gone).fold(self.layout.text.to_owned(), |text, (name, value)| {
             Written::read(&text).map_or(text.clone(), |now| now.put(place, &format!("{key}.{name}"), value))
         })

@@ -1,4 +1,4 @@
-//! What somebody can choose from: the words of a key, and the types of resources and monitors.
+//! The options of form fields: the values of a key, and the types of resources and monitors.
 
 use tasuki_core::{
     config::type_tree::{Scope, TypeTree},
@@ -20,7 +20,7 @@ pub(crate) fn one<T>(all: &[(&str, T)]) -> Input {
     Input::Word(choices(words(all)))
 }
 
-/// What a resource can be in a group, or outside of all.
+/// The types for a group member, or for a standalone resource.
 pub(super) fn type_choices(tree: &TypeTree, member: bool) -> Vec<Choice> {
     let mut choices: Vec<(bool, usize, Choice)> = Vec::new();
     for (name, _) in tree.list() {
@@ -33,7 +33,7 @@ pub(super) fn type_choices(tree: &TypeTree, member: bool) -> Vec<Choice> {
             continue;
         }
         let order = TYPES.iter().position(|of| of.name == name.as_str()).unwrap_or(TYPES.len());
-        // For the sake of old files only.
+        // These types exist only for compatibility.
         let old = ["application", "cluster_resource"].contains(&name.as_str());
         let about = tree.comment(&name).unwrap_or_default().to_owned();
         choices.push((old, order, Choice { word: name.to_string(), about }));
@@ -44,7 +44,7 @@ pub(super) fn type_choices(tree: &TypeTree, member: bool) -> Vec<Choice> {
     choices.into_iter().map(|(_, _, choice)| choice).collect()
 }
 
-/// What a monitor of this type finds well.
+/// The condition that a monitor of this type checks.
 pub(super) fn about_monitor(name: &str) -> String {
     let own = match name {
         "pid" => "the process of a program is running",

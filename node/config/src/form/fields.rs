@@ -1,5 +1,5 @@
-//! Which fields a section has. Those of resources and monitors come from the tables of types; what the others mean,
-//! the manual says.
+//! The form fields of each section. Those of `[cluster]`, resources and probes come from key tables; the
+//! others take their descriptions from `docs/configuration.md`.
 
 use tasuki_core::{
     config::{ClusterSettings, Value, type_tree::Attribute},
@@ -21,18 +21,18 @@ use crate::{
     write::text::value,
 };
 
-/// Where in a form a field stands.
+/// The part of a form in which a field is shown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Shelf {
-    /// Always in view.
+    /// Always visible.
     Front,
-    /// What an agent can be told besides.
+    /// Optional parameters of an OCF agent.
     Told,
-    /// What follows a failure.
+    /// Failure handling.
     Failure,
-    /// Times that follow from others.
+    /// Overrides of derived timeouts.
     Times,
-    /// What is seldom changed.
+    /// Rarely changed.
     More,
 }
 
@@ -41,19 +41,19 @@ pub enum Shelf {
 pub struct Field {
     /// Its key, or an entry of a table: `addresses.public`.
     pub key: String,
-    /// What it takes.
+    /// The kind of input.
     pub input: Input,
-    /// What it means, with code between backquotes.
+    /// The description, with code in backquotes.
     pub about: String,
-    /// What holds where it is empty; nothing where that is nothing, too.
+    /// The default as shown; empty if there is none.
     pub default: String,
-    /// The file needs it.
+    /// The key is required.
     pub needed: bool,
-    /// Where it stands.
+    /// The part of the form that shows it.
     pub shelf: Shelf,
 }
 
-/// What is in view of a program, an address and a disk, though it need not be there.
+/// Optional keys that are always visible.
 const FRONT: [&str; 14] = [
     "stop",
     "wait",
@@ -70,7 +70,7 @@ const FRONT: [&str; 14] = [
     "query",
     "contains",
 ];
-/// What says what follows a failure.
+/// The attributes that belong to failure handling.
 const FAILURE: [&str; 4] = ["restart_attempts", "uptime_threshold", "failure_threshold", "failure_interval"];
 
 impl Written<'_> {
@@ -182,7 +182,7 @@ impl Written<'_> {
             "[[heartbeat]]",
             [("kind", one(&heartbeat::KINDS)), ("network", Input::Word(networks)), ("device", Input::Text)],
         );
-        // Those of another kind only where they have to be taken out.
+        // Show a key of another kind only if it is set, so that it can be removed.
         let other = if self.text_of(place, "kind") == "lan" { "device" } else { "network" };
         let chosen = !self.text_of(place, "kind").is_empty();
         fields.retain(|field| !chosen || field.key != other || self.behind(place, other).is_some());
@@ -233,7 +233,7 @@ impl Written<'_> {
         let mut attributes = tree.attributes(&of_type);
         attributes.retain(|one| !["name", "type", "comment", "on_stop_failure"].contains(&one.name.as_str()));
         attributes.retain(|one| !member || !resource::OF_THE_GROUP.contains(&one.name.as_str()));
-        // What a type says itself comes before what all have, each in the order of its table.
+        // The type's own attributes come before the common ones, each in table order.
         attributes.sort_by_key(|one| rank(root, one));
         for attribute in &attributes {
             match (attribute.name.as_str(), attribute.kind) {
@@ -275,7 +275,7 @@ impl Written<'_> {
         fields
     }
 
-    /// What all resources have in common of what follows a failure, beside what the table of types has.
+    /// The failure policy fields that are not attributes of a type.
     fn failure_fields(&self, place: Place) -> Vec<Field> {
         let last = || one(&policies::FINAL_ACTIONS);
         let mut keys = vec![
@@ -293,7 +293,7 @@ impl Written<'_> {
                 "The final action if the resource does not stop, and so could run twice.",
             ),
         ];
-        // The same is said by `restart_attempts`.
+        // `restart_attempts` is equivalent.
         if self.behind(place, "on_start_failure.retries").is_none() {
             keys.remove(0);
         }
@@ -427,7 +427,7 @@ impl Written<'_> {
 }
 
 impl Field {
-    /// A parameter of an agent by itself, of which its form knows no more.
+    /// The field for an OCF agent parameter without metadata.
     #[must_use]
     pub fn told(name: &str) -> Self {
         field(&format!("parameters.{name}"), Input::Told, "")
@@ -447,13 +447,13 @@ fn field(key: &str, input: Input, about: &str) -> Field {
     Field { key, input, about, default: String::new(), needed: false, shelf: Shelf::Front }
 }
 
-/// A field with what the manual says of it.
+/// A field with its description from the manual.
 fn described(title: &str, key: &str, input: Input) -> Field {
     let Row { meaning, default, needed } = row(title, key);
     Field { default, needed, ..field(key, input, &sentence(&meaning)) }
 }
 
-/// Words of a table as a sentence.
+/// Capitalises a table cell and adds a full stop.
 fn sentence(words: &str) -> String {
     let mut letters = words.chars();
     let end = if words.is_empty() || words.ends_with(['.', ':']) { "" } else { "." };
@@ -517,7 +517,7 @@ fn as_code(literal: &str) -> String {
     }
 }
 
-/// What a type adds comes first, in the order of its table; what its bases have follows.
+/// Sort key: required attributes first, then the type's own before inherited ones, each in table order.
 fn rank(root: &ResourceType, attribute: &Attribute) -> (bool, bool, usize) {
     let built_in = types::attributes()
         .position(|(of, row)| of.name == attribute.defined_by.as_str() && row.name == attribute.name);

@@ -1,5 +1,5 @@
-//! What somebody types into a field, and what the file has for it. What cannot be read as what it should be
-//! stays as it was typed: the checks of the file say what is wrong with it.
+//! Converts between form input and TOML values. Input that does not parse is kept as a string, for the
+//! configuration's checks to report.
 
 use toml::de::{DeTable, DeValue};
 
@@ -9,46 +9,46 @@ use crate::{
     write::text::{inline, list, quoted, quoted_key, texts},
 };
 
-/// A word that can be chosen.
+/// One option of a field.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Choice {
-    /// As the file has it.
+    /// The value in the file.
     pub word: String,
-    /// What it is, where that is known.
+    /// A description; may be empty.
     pub about: String,
 }
 
-/// What a field takes.
+/// The kind of value that a field accepts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Input {
-    /// Text as it is.
+    /// A string, unchanged.
     Text,
     /// A whole number.
     Number,
-    /// Yes or no.
+    /// A boolean.
     Flag,
     /// A duration; seconds, where no unit is given.
     Time,
     /// One of these words.
     Word(Vec<Choice>),
-    /// One of these, or another.
+    /// Any string, with these suggestions.
     Proposed(Vec<Choice>),
     /// Any of these.
     Several(Vec<String>),
-    /// Names in their order; these are there.
+    /// An ordered list of names, with these suggestions.
     Names(Vec<String>),
     /// A program and its arguments; several lines are a script for `sh`.
     Command,
-    /// `NAME=value`, a line each.
+    /// One `NAME=value` per line.
     Pairs,
-    /// What an agent is told: a text, as which it gets numbers and yes or no too.
+    /// An OCF agent parameter: a string, a number or a boolean.
     Told,
-    /// What the file has, whatever that is.
+    /// Any TOML value.
     Any,
 }
 
 impl Input {
-    /// What a file has, as a form shows it.
+    /// Formats a TOML value for a form.
     pub(super) fn shown(&self, value: &Value<'_>) -> String {
         let words = || {
             let words = value.get_ref().as_array()?.iter().map(|word| word.get_ref().as_str());
@@ -70,7 +70,7 @@ impl Input {
         }
     }
 
-    /// Whether the file has it in the way in which it would be written.
+    /// Whether the value has the TOML type that this input would write.
     pub(super) fn fits(&self, value: &Value<'_>) -> bool {
         match (self, value.get_ref()) {
             (Self::Any, _) | (Self::Pairs, DeValue::Table(_)) => true,
@@ -79,13 +79,13 @@ impl Input {
             (Self::Flag, DeValue::String(text)) => !boolean(text.trim()).starts_with(['t', 'f']),
             (Self::Number, DeValue::Integer(_)) | (Self::Flag, DeValue::Boolean(_)) => true,
             (Self::Several(_) | Self::Names(_) | Self::Command, DeValue::Array(_)) => true,
-            // `false` is a word of some keys.
+            // Some keys have `false` among their words.
             (Self::Word(words), DeValue::Boolean(yes)) => words.iter().any(|one| one.word == yes.to_string()),
             (_, value) => value.is_str(),
         }
     }
 
-    /// What was typed, as the file has it; `None` for nothing. `was` stands there now.
+    /// Converts form input to TOML; `None` if it is empty. `was` is the current value.
     pub(super) fn written(&self, typed: &str, was: Option<&Value<'_>>) -> Option<String> {
         let word = typed.trim();
         if typed.is_empty() || (word.is_empty() && *self != Self::Text) {
@@ -124,7 +124,7 @@ impl Input {
     }
 }
 
-/// A text that stands for another value than a text, as TOML has it.
+/// The text itself, if it is a single TOML value.
 fn plain(text: &str) -> Option<String> {
     let line = format!("x = {text}");
     let root = DeTable::parse(&line).ok()?;
@@ -133,7 +133,7 @@ fn plain(text: &str) -> Option<String> {
     (whole && !text.is_empty()).then(|| text.to_owned())
 }
 
-/// A text in quotes, without them.
+/// The content of a TOML basic string.
 fn unquoted(text: &str) -> Option<String> {
     let line = format!("x = {text}");
     let root = DeTable::parse(&line).ok()?;
@@ -142,7 +142,7 @@ fn unquoted(text: &str) -> Option<String> {
     value.get_ref().as_str().filter(|_| whole).map(str::to_owned)
 }
 
-/// A script as somebody reads it in the file, where that is possible.
+/// A script as a multi-line literal string, if TOML allows that.
 fn block(script: &str) -> String {
     let odd = |c: char| c.is_control() && c != '\n' && c != '\t';
     if script.contains("'''") || script.ends_with('\'') || script.contains(odd) {
@@ -157,7 +157,7 @@ pub fn program(command: &str) -> Option<String> {
     shell_words::split(command).ok()?.into_iter().next()
 }
 
-/// Names as one text. Those that would be read otherwise stand in quotes.
+/// Joins names with commas, and quotes those that would be ambiguous.
 #[must_use]
 pub fn listed<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
     let odd =
@@ -166,14 +166,14 @@ pub fn listed<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
     names.collect::<Vec<_>>().join(", ")
 }
 
-/// The names in a text.
+/// Splits the output of [`listed`], or similar input, into names.
 #[must_use]
 pub fn names(text: &str) -> Vec<String> {
     let parts = |c: char| c == ',' || c.is_whitespace();
     let mut found = Vec::new();
     let mut rest = text.trim_start_matches(parts);
     while !rest.is_empty() {
-        // A quote ends at the first one with which it can be read.
+        // A quoted name ends at the first quote that makes it a valid string.
         let ends = rest.match_indices('"').skip(1).map(|(at, _)| at + 1);
         let name = ends.take(if rest.starts_with('"') { usize::MAX } else { 0 });
         let (name, length) =
@@ -187,7 +187,7 @@ pub fn names(text: &str) -> Vec<String> {
     found
 }
 
-/// A table as lines, in the order of the file.
+/// A table as `NAME=value` lines, in file order.
 fn pairs(table: &DeTable<'_>) -> String {
     let odd = |text: &str| text.starts_with('"') || text != text.trim() || text.contains(['\n', '\r']);
     let mut entries: Vec<_> = table.iter().collect();
@@ -203,7 +203,7 @@ fn pairs(table: &DeTable<'_>) -> String {
     lines.collect::<Vec<_>>().join("\n")
 }
 
-/// The names with their values in such lines.
+/// Parses `NAME=value` lines.
 pub(super) fn read_pairs(text: &str) -> Vec<(String, String)> {
     let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
     lines

@@ -1,17 +1,15 @@
-//! What each key means, in the words of the manual, which are made from the tables of the sections.
+//! Reads the descriptions and defaults of keys from the tables of `docs/configuration.md`.
 
 use std::{collections::BTreeMap, sync::LazyLock};
 
 const PAGE: &str = include_str!("../../../../docs/configuration.md");
 
-/// What the manual says of a key.
+/// The manual's entry for a key.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Row {
-    /// What it means.
     pub(super) meaning: String,
-    /// What holds where nothing is written; empty where that has to be.
+    /// Empty if the key has no default.
     pub(super) default: String,
-    /// It must be there.
     pub(super) needed: bool,
 }
 
@@ -26,7 +24,7 @@ static ROWS: LazyLock<BTreeMap<String, BTreeMap<String, Row>>> = LazyLock::new(|
         .collect()
 });
 
-/// What the manual says below a heading, which stands here without its marks.
+/// Looks a key up under a heading, which is given without backquotes.
 pub(super) fn row(title: &str, key: &str) -> Row {
     ROWS.get(title).and_then(|rows| rows.get(key)).cloned().unwrap_or_default()
 }
@@ -44,7 +42,7 @@ fn rows(text: &str) -> BTreeMap<String, Row> {
         let Some(line) = line.strip_prefix("| ") else { continue };
         let cells: Vec<&str> = line.split('|').map(str::trim).collect();
         let (Some(keys), Some(meaning)) = (cells.first(), cells.get(1)) else { continue };
-        // `key of `timing`` begins the rows of a table inside.
+        // A header "key of `TABLE`" starts the rows of a nested table.
         if let Some(of) = keys.strip_prefix("key") {
             table = of.trim_start_matches(" of ").trim_matches('`').to_owned();
             continue;
@@ -53,7 +51,7 @@ fn rows(text: &str) -> BTreeMap<String, Row> {
         let default = cells.get(2).copied().unwrap_or_default();
         let defaults: Vec<&str> = default.split(", ").collect();
         for (at, key) in keys.iter().enumerate() {
-            // Of several keys, each may have its own.
+            // A row with several keys may list one default for each.
             let own = if defaults.len() == keys.len() { defaults[at] } else { default };
             let needed = own == "required";
             let nothing = ["none", "empty"].contains(&own) || own.starts_with("required");

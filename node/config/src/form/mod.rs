@@ -1,16 +1,15 @@
-//! A configuration file as forms show it: which fields there are, what stands in each, and where each mistake
-//! belongs. The file's text is all there is: a field is read from it, and a change of one is a change of that text,
-//! in which comments and order stay as somebody wrote them.
+//! Presents a configuration file as forms: the fields, their values, and the field that each problem belongs
+//! to. The file's text is the only state. Changing a field edits that text, and preserves comments and order.
 //!
-//! | module | what it does |
+//! | module | purpose |
 //! |---|---|
-//! | `place` | names a section: `server/1` is the second `[[server]]` |
-//! | `fields` | which fields a section has; those of resources and monitors come from the tables of types |
-//! | `choices` | what somebody can choose from in them |
-//! | `manual` | what each key means, in the words of the manual |
-//! | `input` | from what a file has to what somebody types, and back |
-//! | `change` | one field, or one section, of a text |
-//! | `rename` | another name for something, wherever the text speaks of it |
+//! | `place` | identifies a section: `server/1` is the second `[[server]]` |
+//! | `fields` | the fields of each section |
+//! | `choices` | the options of fields |
+//! | `manual` | descriptions of keys, from the manual |
+//! | `input` | converts between form input and TOML |
+//! | `change` | edits one field or section |
+//! | `rename` | updates the references to a renamed definition |
 
 mod change;
 pub(crate) mod choices;
@@ -38,20 +37,20 @@ use crate::{
     source::{Reading, Source},
 };
 
-/// A text that is TOML, whatever it says.
+/// A file that is valid TOML, though not necessarily a valid configuration.
 pub struct Written<'a> {
     layout: Layout<'a>,
     root: Spanned<DeTable<'a>>,
 }
 
 impl<'a> Written<'a> {
-    /// `None` for a text that is no TOML: then nothing can be said of its parts.
+    /// `None` if the text is not valid TOML.
     #[must_use]
     pub fn read(text: &'a str) -> Option<Self> {
         Some(Self { layout: Layout { text }, root: DeTable::parse(text).ok()? })
     }
 
-    /// How many sections there are of a kind; those of members in this group.
+    /// The number of sections of a kind. `group` applies to members only.
     #[must_use]
     pub fn count(&self, part: Part, group: usize) -> usize {
         let list = self.list(part, group);
@@ -72,26 +71,26 @@ impl<'a> Written<'a> {
         self.text_of(place, "name")
     }
 
-    /// What stands behind a key as one text; empty where there is none.
+    /// The string value of a key; empty if there is none.
     #[must_use]
     pub fn text_of(&self, place: Place, key: &str) -> String {
         let value = self.find(place).and_then(|section| section.get_ref().as_table()?.get(key));
         value.and_then(|value| value.get_ref().as_str()).unwrap_or_default().to_owned()
     }
 
-    /// What a field holds, as its form shows it; empty where the file says nothing.
+    /// The value of a field as its form shows it; empty if the key is absent.
     #[must_use]
     pub fn value(&self, place: Place, field: &Field) -> String {
         self.behind(place, &field.key).map_or_else(String::new, |value| field.input.shown(value))
     }
 
-    /// Whether the file says anything for a key.
+    /// Whether the key is set.
     #[must_use]
     pub fn has(&self, place: Place, key: &str) -> bool {
         self.behind(place, key).is_some()
     }
 
-    /// The keys of the table behind a key, in the order of the file; nothing where there is none.
+    /// The keys of the table at `key`, in file order.
     #[must_use]
     pub fn entries(&self, place: Place, key: &str) -> Vec<String> {
         let table = self.behind(place, key).and_then(|value| value.get_ref().as_table());
@@ -100,13 +99,13 @@ impl<'a> Written<'a> {
         keys.into_iter().map(|key| key.get_ref().to_string()).collect()
     }
 
-    /// Whether a field has something that is written otherwise than its kind is: a number in quotes.
+    /// Whether a field's value has the wrong TOML type, such as a number in quotes.
     #[must_use]
     pub fn is_misspelt(&self, place: Place, field: &Field) -> bool {
         self.behind(place, &field.key).is_some_and(|value| !field.input.fits(value))
     }
 
-    /// Where in the forms a mistake belongs: to which section, and to which of its keys.
+    /// The section and key that a problem belongs to.
     #[must_use]
     pub fn belongs(&self, problem: &Problem) -> Option<(Place, String)> {
         if let Some(section) = problem.missing.as_deref().and_then(|missing| missing.strip_prefix('/')) {
@@ -169,7 +168,7 @@ impl<'a> Written<'a> {
         TypeTree::new(&types::configs(&drafts)).unwrap_or_else(|_| TypeTree::built_in())
     }
 
-    /// The byte at a line and a column, both from 1.
+    /// The byte offset of a line and column, both counted from 1.
     fn offset(&self, line: usize, column: usize) -> usize {
         let before = self.layout.text.split_inclusive('\n').take(line - 1).map(str::len).sum::<usize>();
         let line = &self.layout.text[before..];

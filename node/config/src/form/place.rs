@@ -1,4 +1,4 @@
-//! Names for the sections of a file.
+//! Identifies the sections of a file.
 
 use std::{fmt, str::FromStr};
 
@@ -51,7 +51,7 @@ impl Part {
         Self::Monitor,
     ];
 
-    /// Its key in the file; that of a member is inside of its group.
+    /// Its key in the file; for a member, the key inside its group.
     #[must_use]
     pub fn word(self) -> &'static str {
         match self {
@@ -76,7 +76,7 @@ impl Part {
         matches!(self, Self::Cluster | Self::Votes | Self::Web)
     }
 
-    /// As the file has it, with its brackets.
+    /// Its TOML header, with brackets.
     #[must_use]
     pub fn header(self) -> String {
         match self {
@@ -86,7 +86,7 @@ impl Part {
         }
     }
 
-    /// As a place says it.
+    /// Its name in the text form of a [`Place`].
     fn sign(self) -> &'static str {
         if self == Self::Member { "member" } else { self.word() }
     }
@@ -97,14 +97,14 @@ impl Part {
 pub struct Place {
     /// Its kind.
     pub part: Part,
-    /// Of a member: which group, from 0.
+    /// For a member, the index of its group.
     pub group: usize,
-    /// Which of its kind, from 0.
+    /// The index among the sections of its kind.
     pub number: usize,
 }
 
 impl Place {
-    /// One that is in no other section.
+    /// A top-level section.
     #[must_use]
     pub fn of(part: Part, number: usize) -> Self {
         Self { part, group: 0, number }

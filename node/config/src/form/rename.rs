@@ -1,4 +1,4 @@
-//! Another name for something, wherever the file speaks of it.
+//! Updates the references to a renamed definition.
 
 use tasuki_core::{
     config::{
@@ -15,10 +15,10 @@ use crate::{
     write::text::{quoted, quoted_key},
 };
 
-/// How a name stands behind a key.
+/// How a key's value refers to a name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Said {
-    /// As a text, or in a list of them.
+    /// As a string, or in a list of strings.
     Name,
     /// As the key of a table.
     Key,
@@ -26,7 +26,7 @@ enum Said {
     Dependency,
 }
 
-/// Who has names of what, and behind which key.
+/// The kind of definition, the sections that refer to it, and the key and form of the reference.
 const SPEAKS: [(Part, &[Part], &str, Said); 20] = {
     use Part::{Cluster, Fence, Group, Heartbeat, Member, Monitor, Network, Pool, Resource, Server};
     use Said::{Dependency, Key, Name};
@@ -55,12 +55,12 @@ const SPEAKS: [(Part, &[Part], &str, Said); 20] = {
 };
 
 impl Written<'_> {
-    /// The text in which everything that spoke of `old` speaks of what stands at `place`, as that is called now. Nothing
-    /// while nobody could tell which one is meant: while it has no name, or one that another has too.
+    /// The text with every reference to `old` replaced by the current name of the section at `place`. `None`
+    /// while that name is empty or ambiguous.
     #[must_use]
     pub fn followed(&self, place: Place, old: &str) -> Option<String> {
         let new = self.name(place);
-        // Members and resources outside of groups have their names in common.
+        // Group members and standalone resources share one namespace.
         let alike: &[Part] = match place.part {
             Part::Member | Part::Resource => &[Part::Member, Part::Resource],
             _ => std::slice::from_ref(&place.part),
@@ -113,7 +113,7 @@ fn speak(value: &Value<'_>, said: Said, old: &str, new: &str, edits: &mut Vec<Ed
     }
 }
 
-/// A line of dependencies with another name in it; nothing where it does not have the old one, or cannot be read.
+/// Renames a resource in a dependency line; `None` if the line does not mention it or does not parse.
 fn in_line(line: &str, old: &str, new: &str) -> Option<String> {
     let end =
         |on: &Named, end: usize| matches!(on, Named::Resource(name) if name.as_str() == old).then_some(end);

@@ -1,4 +1,4 @@
-//! The values of keys: texts, numbers, durations, words of a fixed set, lists.
+//! Typed getters for keys: strings, numbers, durations, sizes, enumerations and lists.
 
 use std::{ops::RangeInclusive, time::Duration};
 
@@ -89,7 +89,7 @@ impl Section<'_> {
         }
     }
 
-    /// So many bytes, also where they are those of a second.
+    /// A size or a rate, in bytes.
     pub(crate) fn size(&self, key: &str) -> Option<Spanned<u64>> {
         let value = self.get(key)?;
         let expected = "a size with its unit, such as \"4 GiB\" or \"500 MB\"";
@@ -224,7 +224,7 @@ impl Section<'_> {
     }
 }
 
-/// The very value that was meant, where only its quotes are wrong.
+/// A remedy with the corrected value, if only its quoting is wrong.
 fn instead(value: &DeValue<'_>, expected: &str) -> Option<String> {
     let text = match value {
         DeValue::String(text) => text.trim().to_owned(),

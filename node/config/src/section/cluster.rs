@@ -198,7 +198,7 @@ fn least_fits(section: &Section<'_>, least: Duration, timing: Option<&Timing>) -
     false
 }
 
-/// Whether the knob alone gives a possible set of times; reports it if not, as one mistake.
+/// Whether `detect` alone gives valid timeouts; reports one error if not.
 fn detect_works(section: &Section<'_>, detect: Duration, span: &Span) -> bool {
     let relation = Timing::from_detect(detect).check().err().and_then(|broken| broken.into_iter().next());
     let (message, why) = match relation {
@@ -228,7 +228,7 @@ fn shortest_detect() -> Duration {
         .unwrap_or(DEFAULT_DETECT)
 }
 
-/// Shows each broken relation at the key that broke it.
+/// Reports each violated relation at the override that caused it.
 fn report_relations(
     section: &Section<'_>,
     timing: &Timing,
@@ -249,7 +249,7 @@ fn report_relations(
         };
         let culprit = keys.iter().find_map(|key| overrides.iter().find(|(name, _)| name == key));
         let span = culprit.map_or(detect, |(_, span)| span);
-        // One wrong value can break several relations; the first says it best.
+        // One value can violate several relations; report only the first.
         if shown.contains(span) {
             continue;
         }

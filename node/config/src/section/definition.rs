@@ -38,18 +38,16 @@ use crate::{
     },
 };
 
-/// The words of `auto_start`.
 pub(crate) const AUTO_START: [(&str, Startup); 3] =
     [("always", Startup::Always), ("restore", Startup::Restore), ("never", Startup::Never)];
 
-/// The words of `placement`.
 pub(crate) const PLACEMENT: [(&str, PlacementPolicy); 3] = [
     ("balanced", PlacementPolicy::Balanced),
     ("favored", PlacementPolicy::Favored),
     ("restricted", PlacementPolicy::Restricted),
 ];
 
-/// The word of `cardinality` for one on every server.
+/// The value of `cardinality` for one instance on every server.
 pub(crate) const UNIFORM: &str = "uniform";
 const MOST_INSTANCES: u32 = 1000;
 
@@ -125,7 +123,7 @@ pub(crate) fn read<'a>(mut section: Section<'a>, types: &Types<'a>) -> Definitio
     draft
 }
 
-/// Whether it goes to a better server by itself, where nothing is said; `at_home`: it is the address of one.
+/// The default of `failback`. `at_home`: the resource is a `vip`, which has a home server.
 pub(crate) fn failback(at_home: bool) -> Automatic {
     if at_home { Automatic::Auto } else { Automatic::Manual }
 }
@@ -159,7 +157,7 @@ fn cardinality(section: &Section<'_>, is_address: bool) -> Cardinality {
     cardinality
 }
 
-/// `hosting_members` and the placements that speak of them belong together.
+/// `hosting_members` requires placement `favored` or `restricted`, and the reverse.
 fn placement_and_members(section: &Section<'_>, draft: &DefinitionDraft) {
     let balanced = draft.placement == PlacementPolicy::Balanced;
     let (key, message, found, remedy) = match (balanced, draft.hosting_members.is_empty()) {

@@ -75,7 +75,7 @@ pub(crate) fn stop(section: &Section<'_>) -> Vec<Placed<StopDependency>> {
     in_order(found, normalise_stop)
 }
 
-/// Adds what resources ask of others without being told to. It stands where they name it.
+/// Adds the implicit dependencies of resources, each with the span of the key that implies it.
 pub(crate) fn bring<'a>(
     start: &mut Vec<Placed<StartDependency>>,
     stop: &mut Vec<Placed<StopDependency>>,
@@ -91,7 +91,7 @@ pub(crate) fn bring<'a>(
     *stop = in_order(std::mem::take(stop), normalise_stop);
 }
 
-/// The normal order, in which they are also written, each with its place.
+/// Sorts dependencies into their normal order, and keeps their spans.
 fn in_order<T: Clone + PartialEq>(found: Vec<Placed<T>>, normalise: fn(&mut Vec<T>)) -> Vec<Placed<T>> {
     let mut values: Vec<T> = found.iter().map(|(value, _)| value.clone()).collect();
     normalise(&mut values);
@@ -131,8 +131,7 @@ fn from_line<T>(
     }
 }
 
-/// The place of a part of a text in the file. With escapes in the text it cannot be told: then the
-/// whole text is meant.
+/// The span of a part of a string; of the whole string if it contains escapes.
 fn within(section: &Section<'_>, text: &Spanned<String>, part: &Span) -> Span {
     let whole = text.span();
     let start = whole.start + 1;
@@ -171,7 +170,7 @@ fn entries<T>(
     found
 }
 
-/// The one kind of an entry, with the name that it has.
+/// The kind of a dependency entry, and its target.
 fn kind(
     entry: &Section<'_>,
     kinds: &'static [(&'static str, &'static [&'static str])],

@@ -229,7 +229,7 @@ fn timeout(section: &Section<'_>, key: &str) -> Option<Duration> {
     own.or(all).map(Spanned::into_inner)
 }
 
-/// A command line: one text, split as a shell would, or a list of its words.
+/// A command line: a string, split as a shell would, or a list of arguments.
 pub(crate) fn command(section: &Section<'_>, key: &str) -> Option<Vec<String>> {
     let expected = "a command line in quotes, or a list of arguments";
     let words = section.words(key, expected)?;
@@ -280,7 +280,7 @@ pub(crate) fn command(section: &Section<'_>, key: &str) -> Option<Vec<String>> {
     Some(words)
 }
 
-/// It works, and does something else than it says.
+/// Warns of shell syntax, which the program would receive literally.
 fn for_a_shell(section: &Section<'_>, key: &str, meant: &str, line: &str) {
     let relative =
         line.split(' ').next().is_some_and(|program| program.contains('/') && !program.starts_with('/'));

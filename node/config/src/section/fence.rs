@@ -29,15 +29,15 @@ use crate::{
     write::text::word,
 };
 
-/// One try may take so long: a management board that has to log in first is slow.
+/// The timeout of one attempt. Logging in to a management controller is slow.
 pub(crate) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
 /// Tries after the first.
 pub(crate) const DEFAULT_RETRIES: u32 = 1;
-/// What the lighter side of two waits.
+/// The delay for the one of two servers that runs fewer resources.
 pub(crate) const DEFAULT_DELAY: Duration = Duration::from_secs(2);
 const MOST_RETRIES: u32 = 10;
 
-/// The words of `kind`.
+/// The values of `kind`.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum FenceWord {
     Agent,
@@ -52,7 +52,7 @@ pub(crate) const FENCE_KINDS: [(&str, FenceWord); 4] = [
     ("reservation", FenceWord::Reservation),
     ("watchdog", FenceWord::Watchdog),
 ];
-/// What Tasuki itself tells an agent.
+/// The parameters that Tasuki itself passes to an agent.
 const OURS: [&str; 4] = ["action", "nodename", "plug", "port"];
 
 pub(crate) fn read(section: Section<'_>) -> FenceDraft {
@@ -94,7 +94,7 @@ pub(crate) fn read(section: Section<'_>) -> FenceDraft {
     draft
 }
 
-/// The section, for a key that only some kinds have; reports the key at another one.
+/// The section, if its kind has this key; otherwise reports the key if it is set.
 fn only<'a, 's>(
     section: &'s Section<'a>,
     key: &str,
@@ -102,7 +102,7 @@ fn only<'a, 's>(
     kinds: &[FenceWord],
 ) -> Option<&'s Section<'a>> {
     let Some(kind) = kind else {
-        section.get(key); // of a kind that is not known any key may be
+        section.get(key); // with an unknown kind, any key might be valid
         return None;
     };
     if kinds.contains(&kind) {
@@ -115,7 +115,7 @@ fn only<'a, 's>(
     None
 }
 
-/// What an agent is told: texts, and numbers and truths as agents write them.
+/// The agent's parameters, with numbers and booleans in the form that agents expect.
 fn parameters(section: &Section<'_>) -> BTreeMap<String, String> {
     let Some(table) = section.table("parameters", "a table { ip = \"…\", username = \"…\", … }") else {
         return BTreeMap::new();

@@ -48,7 +48,7 @@ pub(crate) fn read(section: &Section<'_>, of: &ResourceType) -> FloatingIpDraft 
     if let (Some(device), Some(address)) = (&device, &address) {
         labelled(section, device, address);
     }
-    // What `vip` and `scan_vip` have besides.
+    // The additional keys of `vip` and `scan_vip`.
     let own = |key: &str| {
         let row = of.attributes.iter().find(|row| row.name == key && of.gives_way())?;
         section.need(key, &format!("{key} = \"…\": {}", row.doc.trim_end_matches('.')));
@@ -69,10 +69,10 @@ pub(crate) fn read(section: &Section<'_>, of: &ResourceType) -> FloatingIpDraft 
     }
 }
 
-/// An address, and an interface, as far as they are right.
+/// An address and an interface, each if valid.
 type Parts = (Option<Spanned<IpAddr>>, Option<String>);
 
-/// What single servers have otherwise.
+/// The per-server overrides.
 fn per_server(section: &Section<'_>) -> Vec<(Name, Parts)> {
     let Some(table) = section.table("per_server", "a table { SERVER = \"ADDRESS\", … }") else {
         return Vec::new();
@@ -107,7 +107,7 @@ pub(crate) fn split(section: &Section<'_>, text: &Spanned<String>, label: &str) 
     }
 }
 
-/// The name of an interface, perhaps with the label that the address gets there; reports one that cannot be.
+/// Validates an interface name with an optional address label.
 fn usable(section: &Section<'_>, device: &str, text: &Spanned<String>, label: &str) -> Option<String> {
     let plain = |name: &str| {
         !name.is_empty() && !name.contains(|c: char| "/:".contains(c) || c.is_whitespace() || c.is_control())
@@ -129,7 +129,7 @@ fn usable(section: &Section<'_>, device: &str, text: &Spanned<String>, label: &s
     None
 }
 
-/// Only addresses of IPv4 have labels.
+/// Only IPv4 addresses can have labels.
 fn labelled(section: &Section<'_>, device: &str, address: &Spanned<IpAddr>) {
     let Some((name, _)) = device.split_once(':').filter(|_| address.get_ref().is_ipv6()) else { return };
     let problem = section
@@ -141,7 +141,7 @@ fn labelled(section: &Section<'_>, device: &str, address: &Spanned<IpAddr>) {
     section.reading.add(problem);
 }
 
-/// The interface is the one that has an address of the same subnet: of a subnet with one address there is none.
+/// The interface is found by its subnet, which fails for a subnet of one address.
 fn alone(section: &Section<'_>, address: &Spanned<IpAddr>, prefix: &Spanned<u8>) {
     let address = address.get_ref();
     if *prefix.get_ref() < bits(*address) || address.is_loopback() || section.writes("device") {

@@ -27,30 +27,23 @@ use crate::{
     section::{dependencies, resource, types::Types},
 };
 
-/// The words of `startup`.
 pub(crate) const STARTUP: [(&str, Startup); 3] =
     [("auto", Startup::Always), ("restore", Startup::Restore), ("manual", Startup::Never)];
 
-/// The words of `failover` and `failback`.
 pub(crate) const AUTOMATIC: [(&str, Automatic); 2] =
     [("auto", Automatic::Auto), ("manual", Automatic::Manual)];
 
-/// The words of `exclusive`.
 pub(crate) const EXCLUSIVE: [(&str, Exclusive); 3] =
     [("no", Exclusive::No), ("normal", Exclusive::Normal), ("complete", Exclusive::Complete)];
 
-/// The words of `placement`.
 pub(crate) const PLACEMENT: [(&str, Placement); 2] =
     [("ordered", Placement::Ordered), ("balanced", Placement::Balanced)];
 
-/// The words of `on_quorum_loss`.
 pub(crate) const QUORUM_LOSS: [(&str, QuorumLoss); 3] =
     [("stop", QuorumLoss::Stop), ("freeze", QuorumLoss::Freeze), ("read_only", QuorumLoss::ReadOnly)];
 
-/// The greatest `load`.
 pub(crate) const MOST_LOAD: u32 = 1_000_000;
 
-/// What an entry of `server_pools` may be.
 pub(crate) const POOLS: &str = "a list of pool names, such as [\"online\"]";
 
 pub(crate) fn read<'a>(section: Section<'a>, types: &Types<'a>) -> GroupDraft {

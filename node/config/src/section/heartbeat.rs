@@ -55,7 +55,7 @@ pub(crate) fn read(section: Section<'_>) -> HeartbeatDraft {
     draft
 }
 
-/// A key that belongs to another kind of path.
+/// Rejects a key of another kind of path.
 fn refuse(section: &Section<'_>, key: &str, instead: &str) {
     let message = format!("`{key}` does not apply to this kind of heartbeat path");
     section.refuse(key, message, instead, &format!("remove `{key}`"));

@@ -1,4 +1,4 @@
-//! Keys that resources of several types have, or that belong to no type.
+//! Readers for keys that several resource types share.
 
 use std::{
     path::{Path, PathBuf},
@@ -10,10 +10,9 @@ use toml::Spanned;
 
 use crate::{draft::Name, problem::Code, reader::Section, section::resource_type::within_bounds};
 
-/// What follows a failed start, what comes before it in its group, and whether it only reads or configures.
+/// Resource keys that are not attributes of a type, and whose names user types may not take.
 const EXTRA: [&str; 4] = ["on_start_failure", "depends_on", "read_only", "only_configures"];
 
-/// Whether a key is one of every resource.
 pub(crate) fn is_extra(key: &str) -> bool {
     EXTRA.contains(&key)
 }
@@ -42,7 +41,7 @@ pub(crate) fn path(section: &Section<'_>, key: &str) -> Option<Spanned<PathBuf>>
     None
 }
 
-/// Where something is mounted: nowhere that would hide the system's own.
+/// A mount point that hides no system directory.
 pub(crate) fn mount(section: &Section<'_>) -> Option<Spanned<PathBuf>> {
     let place = path(section, "mount")?;
     let system = ["/dev", "/proc", "/sys", "/run", "/usr", "/etc", "/boot", "/bin", "/sbin", "/lib"];

@@ -43,11 +43,9 @@ use crate::{
     units::format_size,
 };
 
-/// The words of `compression`.
 pub(crate) const COMPRESSION: [(&str, Compression); 3] =
     [("none", Compression::None), ("lz4", Compression::Lz4), ("zstd", Compression::Zstd)];
 
-/// The words of `backend`.
 pub(crate) const BACKENDS: [(&str, Option<DeviceBackend>); 4] = [
     ("auto", None),
     ("ublk", Some(DeviceBackend::Ublk)),
@@ -55,26 +53,23 @@ pub(crate) const BACKENDS: [(&str, Option<DeviceBackend>); 4] = [
     ("loop", Some(DeviceBackend::Loop)),
 ];
 
-/// The words of `on_disk_failure`.
 pub(crate) const ON_DISK_FAILURE: [(&str, OnDiskFailure); 2] =
     [("diskless", OnDiskFailure::Diskless), ("fail", OnDiskFailure::Fail)];
 
-/// The words of `mount_users`.
 pub(crate) const MOUNT_USERS: [(&str, MountUsers); 2] =
     [("end", MountUsers::End), ("wait", MountUsers::Wait)];
 
 const FILESYSTEMS: [(&str, ()); 6] =
     [("ext4", ()), ("ext3", ()), ("ext2", ()), ("xfs", ()), ("btrfs", ()), ("reiserfs", ())];
 
-/// `initial_mkfs` for a file system that is made over another one.
+/// The value of `initial_mkfs` that overwrites an existing file system.
 pub(crate) const FORCE: &str = "force";
 
-/// Extents of the smallest volume are of this size: no volume ends inside of one.
+/// The smallest extent, in bytes. A volume's size is a multiple of it.
 const EXTENT: u64 = 4096;
-/// Smaller holds no file system.
+/// In bytes; a smaller volume cannot hold a file system.
 const SMALLEST: u64 = 1024 * 1024;
 
-/// What holds where nothing is written.
 pub(crate) fn defaults() -> MirrorDiskConfig {
     MirrorDiskConfig::of(PathBuf::new(), PathBuf::new())
 }

@@ -1,5 +1,7 @@
-//! The sections of the file, one module each: what keys they have and what their values may be.
-//! How sections relate to each other is the matter of [`crate::check`].
+//! Reads the sections of the file, with one module for each. [`crate::check`] checks the relations between
+//! them.
+//!
+//! The head comments of these modules are the text of `docs/configuration.md`.
 
 pub(crate) mod cluster;
 pub(crate) mod definition;
@@ -33,7 +35,7 @@ use crate::{draft::Draft, reader::Section, source::Reading};
 
 /// Reads the whole file.
 pub(crate) fn read(reading: &Reading, root: &Spanned<DeTable<'_>>) -> Draft {
-    // What is missing altogether is shown at the beginning of the file.
+    // A missing section is reported at the beginning of the file.
     let mut file = Section::new(reading, "the file".to_owned(), 0..0, root.get_ref());
     file.is_file = true;
     file.need("cluster", "a section [cluster] with the cluster's name");

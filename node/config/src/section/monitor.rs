@@ -45,18 +45,17 @@ use crate::{
 };
 
 pub(crate) const DEFAULT_INTERVAL: Duration = Duration::from_secs(60);
-/// Looking at a mirrored disk takes nothing.
+/// Checking a mirrored disk is cheap.
 pub(crate) const MIRROR_INTERVAL: Duration = Duration::from_secs(10);
 pub(crate) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The words of `timing`.
 pub(crate) const TIMINGS: [(&str, MonitorTiming); 2] =
     [("always", MonitorTiming::Always), ("while_active", MonitorTiming::WhileActive)];
 
-/// The words of `answers`: whether one address is enough.
+/// The values of `answers`: whether one address is enough.
 pub(crate) const ANSWERS: [(&str, bool); 2] = [("all", false), ("any", true)];
 
-/// When a monitor looks where nothing is said: one of what comes and goes with its target only while that is there.
+/// The default of `timing`: a monitor of something that exists only while its target runs is `while_active`.
 pub(crate) fn usual_timing(type_name: &str, has_target: bool) -> MonitorTiming {
     match type_name {
         "pid" => MonitorTiming::WhileActive,
@@ -75,7 +74,7 @@ pub(crate) enum Type {
     Look(&'static Look),
 }
 
-/// Those with keys of this section, and then those that are tables.
+/// The monitor types: those with keys in this module, then the table-driven ones.
 pub(crate) fn types() -> Vec<(&'static str, Type)> {
     let own = [
         ("pid", Type::Pid),
@@ -168,7 +167,7 @@ pub(crate) fn read(section: Section<'_>) -> MonitorDraft {
     draft
 }
 
-/// What is looked at, where a table says which keys there are.
+/// Reads the keys of a table-driven probe.
 fn by_table(section: &Section<'_>, look: &Look) -> Option<MonitorKindDraft> {
     let Rows { values, places, complete } = typed::rows(section, look.keys);
     let what = TypedConfig { name: look.name.into(), values, per_server: BTreeMap::new() };

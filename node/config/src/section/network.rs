@@ -17,7 +17,6 @@ use crate::{
     reader::Section,
 };
 
-/// The words of `use`.
 pub(crate) const USES: [(&str, NetworkUse); 3] = [
     ("public", NetworkUse::Public),
     ("interconnect", NetworkUse::Interconnect),
@@ -55,7 +54,7 @@ pub(crate) fn read(section: Section<'_>) -> NetworkDraft {
     draft
 }
 
-/// Such an address means something only together with an interface, which no key here names.
+/// A link-local address needs an interface, which no key here can name.
 fn link_local(section: &Section<'_>, subnet: Subnet, text: &Name) {
     let IpAddr::V6(address) = subnet.address else { return };
     if !address.is_unicast_link_local() {

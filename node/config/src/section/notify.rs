@@ -45,7 +45,6 @@ use toml::Spanned;
 
 use crate::{problem::Code, reader::Section};
 
-/// The words of `tls`.
 pub(crate) const TLS: [(&str, MailTls); 3] =
     [("starttls", MailTls::Starttls), ("always", MailTls::Always), ("never", MailTls::Never)];
 
@@ -129,7 +128,7 @@ fn webhook(section: Section<'_>) -> Option<WebhookNotice> {
     let is_url = |url: &str| {
         let rest = url.strip_prefix("https://").or_else(|| url.strip_prefix("http://"));
         let host = rest.and_then(|rest| rest.split('/').next());
-        // Who stood before an `@` would be shown to everybody.
+        // Credentials before an `@` would be visible to every user.
         host.is_some_and(|host| !host.is_empty() && !host.contains('@'))
             && url.chars().all(|char| char.is_ascii_graphic())
     };
@@ -178,7 +177,7 @@ fn is_whole(path: &str) -> bool {
     Path::new(path).is_absolute() && !path.chars().any(char::is_control)
 }
 
-/// It stands in a line of a mail, and in one of the conversation with the server.
+/// The address goes into a mail header and an SMTP command.
 fn is_mailbox(text: &str) -> bool {
     let plain = |char: char| !char.is_control() && !char.is_whitespace() && !"<>,;\"".contains(char);
     text.split_once('@').is_some_and(|(name, host)| !name.is_empty() && !host.is_empty())
@@ -189,7 +188,7 @@ fn place(section: &Section<'_>, key: &str) -> Option<PathBuf> {
     right(section, key, section.string(key), WHOLE_PATH, is_whole).map(PathBuf::from)
 }
 
-/// A text that can be what it should be; reports it otherwise.
+/// The text, if `is_right` accepts it; reports it otherwise.
 fn right(
     section: &Section<'_>,
     key: &str,

@@ -23,7 +23,6 @@ use toml::Spanned;
 
 use crate::{draft::PoliciesDraft, problem::Code, reader::Section, section::keys};
 
-/// The words of `final`.
 pub(crate) const FINAL_ACTIONS: [(&str, FinalAction); 5] = [
     ("none", FinalAction::None),
     ("stop", FinalAction::Stop),
@@ -32,15 +31,15 @@ pub(crate) const FINAL_ACTIONS: [(&str, FinalAction); 5] = [
     ("reset", FinalAction::Reset),
 ];
 
-/// What does not stop could run twice, so by default the server stops as a whole (the guard sees
-/// to that), and the group goes on elsewhere.
+/// A resource that fails to stop could run twice. So by default the guard stops everything on the server, and
+/// the group fails over.
 pub(crate) const DEFAULT_STOP_FAILURE: StopFailurePolicy =
     StopFailurePolicy { retries: 0, last: FinalAction::Stop };
 
 pub(crate) const DEFAULT_UPTIME: Duration = Duration::from_secs(60);
 
 pub(crate) const MOST_RETRIES: u32 = 1000;
-/// FAILURE_THRESHOLD of the reference goes up to this.
+/// The upper bound of FAILURE_THRESHOLD in Oracle Clusterware.
 pub(crate) const MOST_FAILURES: u32 = 20;
 
 pub(crate) fn default_start_failure(is_address: bool) -> StartFailurePolicy {
@@ -48,7 +47,7 @@ pub(crate) fn default_start_failure(is_address: bool) -> StartFailurePolicy {
     StartFailurePolicy { retries, failovers: 1, last: FinalAction::None }
 }
 
-/// Where nothing is said.
+/// The default policies.
 pub(crate) fn usual(is_address: bool) -> PoliciesDraft {
     PoliciesDraft {
         on_start_failure: default_start_failure(is_address),

@@ -16,7 +16,6 @@ use toml::Spanned;
 
 use crate::{draft::PoolDraft, reader::Section};
 
-/// The greatest importance of a pool.
 pub(crate) const MOST_IMPORTANCE: u32 = 1000;
 /// More servers than any cluster has.
 const MOST: u32 = 1000;

@@ -27,7 +27,7 @@ use crate::{
     },
 };
 
-/// Keys of a [[resource]] that only its whole group can have here.
+/// Keys of a `[[resource]]` that, for a member, belong to its group.
 pub(crate) const OF_THE_GROUP: [&str; 11] = [
     "auto_start",
     "cardinality",
@@ -73,7 +73,7 @@ pub(crate) fn read<'a>(mut section: Section<'a>, types: &Types<'a>) -> ResourceD
     draft
 }
 
-/// What comes first: the name, and the type with its defaults.
+/// Reads the type first, because it supplies the defaults of the other keys.
 pub(crate) fn begin<'a>(section: &mut Section<'a>, types: &Types<'a>, example: &str) -> Option<Known<'a>> {
     section.need("name", "name = \"…\"");
     section.need("type", example);
@@ -120,8 +120,8 @@ pub(crate) fn refuse_type(section: &Section<'_>, name: &Name, message: String, r
     section.reading.add(problem);
 }
 
-/// What resources in groups and outside of them have in common. Which other keys make sense
-/// depends on the type: without one only the common ones are judged.
+/// Reads the keys that members and standalone resources share. Without a valid type, only the common keys are
+/// checked.
 pub(crate) fn common(section: &Section<'_>, known: Option<&Known<'_>>) -> ResourceDraft {
     let is_address = known.is_some_and(|known| known.of.is_address());
     let kind = known.and_then(|known| match known.of.name {

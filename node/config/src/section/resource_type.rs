@@ -37,7 +37,6 @@ use crate::{
     units::format_duration,
 };
 
-/// The words of `kind`.
 pub(crate) const KINDS: [(&str, ValueKind); 4] = [
     ("string", ValueKind::String),
     ("integer", ValueKind::Integer),
@@ -45,10 +44,10 @@ pub(crate) const KINDS: [(&str, ValueKind); 4] = [
     ("duration", ValueKind::Duration),
 ];
 
-/// Where the defaults of attributes stand, by type and attribute.
+/// The default of each attribute, by type and attribute.
 pub(crate) type Defaults<'a> = BTreeMap<(String, String), &'a Spanned<DeValue<'a>>>;
 
-/// All types, and where the defaults of their attributes stand.
+/// Reads all types, with the defaults of their attributes.
 pub(crate) fn read_all<'a>(sections: Vec<Section<'a>>) -> (Vec<TypeDraft>, Defaults<'a>) {
     let mut defaults = Defaults::new();
     let types = sections.into_iter().map(|section| read(section, &mut defaults)).collect();

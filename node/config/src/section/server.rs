@@ -20,7 +20,7 @@ use crate::{
     reader::Section,
 };
 
-/// Numbers go on growing while servers come and go.
+/// Higher than the most servers, because numbers keep growing as servers are added and removed.
 const HIGHEST_NUMBER: u32 = 999;
 
 pub(crate) fn read(section: Section<'_>) -> ServerDraft {
@@ -69,7 +69,6 @@ pub(crate) fn addresses(
         .collect()
 }
 
-/// One address.
 pub(crate) fn address(
     section: &Section<'_>,
     value: &Spanned<DeValue<'_>>,
@@ -86,7 +85,7 @@ pub(crate) fn address(
     }
 }
 
-/// Reports a text that is no address.
+/// Reports an invalid address.
 pub(crate) fn bad_address(section: &Section<'_>, text: &Name, label: &str, remedy: String) {
     let problem = section
         .reading

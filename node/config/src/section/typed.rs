@@ -1,5 +1,4 @@
-//! A resource of a type that is a table: each of its keys is read as the table says
-//! (`tasuki_core::types`), and so are those that single servers may have otherwise, in `per_server`.
+//! Reads a resource of a table-driven type (`tasuki_core::types`), including its `per_server` overrides.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +21,7 @@ use crate::{
 pub(crate) fn read(section: &Section<'_>, known: &Known<'_>) -> TypedDraft {
     let of = known.of;
     let Rows { values, places, complete } = rows(section, of.attributes);
-    // Of an agent, its own name says which.
+    // An OCF resource keeps the name of its agent as its type.
     let name = if of.name == OCF { known.name.get_ref().as_str() } else { of.name };
     let mut config = TypedConfig { name: name.into(), values, per_server: BTreeMap::new() };
     let own = per_server(section, of);
@@ -34,13 +33,13 @@ pub(crate) fn read(section: &Section<'_>, known: &Known<'_>) -> TypedDraft {
     TypedDraft { config, servers, places, complete }
 }
 
-/// What a section has of a table's keys.
+/// A section's values for the keys of a table.
 pub(crate) struct Rows {
-    /// With the defaults of what is absent.
+    /// Including the defaults of absent keys.
     pub(crate) values: BTreeMap<String, Value>,
-    /// Where each stands.
+    /// The span of each value.
     pub(crate) places: BTreeMap<&'static str, Span>,
-    /// Nothing is missing or wrong that must be there.
+    /// Every required key has a valid value.
     pub(crate) complete: bool,
 }
 
@@ -66,7 +65,7 @@ pub(crate) fn rows(section: &Section<'_>, table: &'static [BuiltIn]) -> Rows {
     Rows { values, places, complete }
 }
 
-/// What single servers have otherwise.
+/// The per-server overrides.
 fn per_server(section: &Section<'_>, of: &ResourceType) -> Vec<(Name, BTreeMap<String, Value>)> {
     let rows: Vec<&BuiltIn> = of.attributes.iter().filter(|row| row.per_server).collect();
     let keys: Vec<String> = rows.iter().map(|row| format!("{} = …", row.name)).collect();
@@ -101,7 +100,7 @@ fn per_server(section: &Section<'_>, of: &ResourceType) -> Vec<(Name, BTreeMap<S
     found
 }
 
-/// A table whose keys only an agent knows: each is a value of its own.
+/// Reads an agent's parameters, each as a separate value.
 fn parameters(section: &Section<'_>, key: &str) -> Vec<(String, Value)> {
     let Some(table) = section.table(key, "a table { NAME = VALUE, … }") else { return Vec::new() };
     let mut found = Vec::new();
@@ -134,7 +133,7 @@ fn parameters(section: &Section<'_>, key: &str) -> Vec<(String, Value)> {
     found
 }
 
-/// A value as agents can find it in their environment.
+/// A value that can be passed in an environment variable.
 fn scalar(given: &DeValue<'_>) -> Option<Value> {
     match given {
         DeValue::String(text) => Some(Value::String(text.to_string())),
@@ -146,7 +145,7 @@ fn scalar(given: &DeValue<'_>) -> Option<Value> {
     }
 }
 
-/// One value, as its kind is written.
+/// Reads one value according to its kind.
 fn value(section: &Section<'_>, row: &BuiltIn) -> Option<Spanned<Value>> {
     let key = row.name;
     let place = section.get(key)?.span();
@@ -180,7 +179,7 @@ fn value(section: &Section<'_>, row: &BuiltIn) -> Option<Spanned<Value>> {
                 }
             }
         }
-        // No such table is let in (`tasuki_core::types::tests`).
+        // No table-driven type has these kinds (`tasuki_core::types::tests`).
         AttributeKind::NumberOr(_)
         | AttributeKind::Dependencies(_)
         | AttributeKind::Parameters

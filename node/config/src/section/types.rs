@@ -1,5 +1,4 @@
-//! The tree of types while a file is read: what a resource may have, and what stands for absent
-//! keys.
+//! The type tree during parsing: the valid keys and the defaults of each resource type.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,7 +23,7 @@ use crate::{
 /// The types that resources can have.
 pub(crate) struct Types<'a> {
     tree: TypeTree,
-    /// Every name that there is, also of types that are wrong.
+    /// All type names, including those of invalid types.
     names: Vec<String>,
     unclear: Vec<TypeName>,
     defaults: &'a Defaults<'a>,
@@ -33,17 +32,17 @@ pub(crate) struct Types<'a> {
 /// One type with all that it inherits.
 pub(crate) struct Known<'a> {
     pub(crate) name: Name,
-    /// The built-in type that it is, or inherits from first.
+    /// The nearest built-in type in its chain of bases.
     pub(crate) of: &'static ResourceType,
     /// It has one instance on every server.
     pub(crate) local: bool,
     /// What user types add to the built-in one.
     pub(crate) attributes: Vec<Added>,
-    /// What stands for absent keys.
+    /// The defaults of absent keys.
     pub(crate) defaults: BTreeMap<String, &'a Spanned<DeValue<'a>>>,
     /// Keys that other types have.
     pub(crate) foreign: Vec<(&'static str, AttributeFault)>,
-    /// Which other keys there may be is not known.
+    /// The set of valid keys is unknown, because a type failed to parse.
     pub(crate) unclear: bool,
 }
 
@@ -86,13 +85,11 @@ impl<'a> Types<'a> {
         Self { tree, names, unclear: unclear.collect(), defaults }
     }
 
-    /// Every name that there is.
     pub(crate) fn names(&self) -> &[String] {
         &self.names
     }
 
-    /// A type by its name. `None` when there is none that is right; that has been reported, or
-    /// will be.
+    /// `None` if the type is undefined or invalid, which is reported elsewhere.
     pub(crate) fn find(&self, name: &Name) -> Option<Known<'a>> {
         let of = TypeName::from(name.get_ref().as_str());
         let local = self.tree.scope(&of)? == Scope::Local;
@@ -118,7 +115,7 @@ impl<'a> Types<'a> {
             }
         }
         let all: BTreeSet<&'static str> = types::attributes().map(|(_, attribute)| attribute.name).collect();
-        // No row of a table, but a form that its rows may have.
+        // `per_server` is not an attribute, but is valid if any attribute can be overridden.
         let per_server = root.attributes.iter().any(|row| row.per_server).then_some("per_server");
         let foreign = all
             .into_iter()
@@ -131,13 +128,13 @@ impl<'a> Types<'a> {
     }
 }
 
-/// Whether programs find an attribute by its name: those that user types add, and a few of built-in ones.
+/// Whether an attribute is passed to programs by name: those of user types, and a few built-in ones.
 pub(crate) fn added_by(tree: &TypeTree, attribute: &Attribute) -> bool {
     let of = types::find(attribute.defined_by.as_str());
     !tree.is_built_in(&attribute.defined_by) || of.is_some_and(ResourceType::tells_programs)
 }
 
-/// The types as the cluster keeps them; what has no name or base is left out.
+/// Converts the drafts, and skips those without a name or base.
 pub(crate) fn configs(drafts: &[TypeDraft]) -> BTreeMap<TypeName, TypeConfig> {
     let config = |draft: &TypeDraft| {
         let attributes = draft.attributes.iter();
@@ -161,7 +158,7 @@ fn report(
     let own = draft.attributes.iter().find(|one| Some(one.name.get_ref().as_str()) == attribute);
     let names = one_of(names.iter().map(String::as_str));
     let (place, expected) = match fault {
-        // Two names of one kind: reported with those of all other kinds.
+        // Duplicate names are reported by `check::names`.
         TypeFault::Case(other) if types::find(other.as_str()).is_none() => return,
         TypeFault::BuiltIn | TypeFault::Case(_) => {
             (draft.name.as_ref().map(Spanned::span), "a unique name".to_owned())

@@ -18,19 +18,18 @@ use toml::Spanned;
 use super::cluster::ON_HANG;
 use crate::{problem::Code, reader::Section, source::Span};
 
-/// Its `type`.
 const USER_SPACE: &str = "user_space";
-/// What it is always called.
+/// Its fixed name.
 const NAME: &str = "userw";
 
-/// What it says of the cluster.
+/// The cluster settings that the monitor sets.
 #[derive(Default)]
 pub(crate) struct UserSpace {
     pub(crate) action: Option<Spanned<OnHang>>,
     pub(crate) watchdog: Option<Spanned<Duration>>,
 }
 
-/// Takes it out of the other monitors.
+/// Separates the `user_space` monitor from the others.
 pub(crate) fn take<'a>(monitors: Vec<Section<'a>>) -> (UserSpace, Vec<Section<'a>>) {
     let is_one = |section: &Section<'a>| {
         section.get("type").and_then(|value| value.get_ref().as_str()) == Some(USER_SPACE)
@@ -70,7 +69,7 @@ fn read(section: Section<'_>) -> UserSpace {
     UserSpace { action, watchdog }
 }
 
-/// The one of two places that says something; both is one too many.
+/// The value from `[cluster]` or from the monitor; setting both is an error.
 pub(super) fn either<T>(
     cluster: &Section<'_>,
     own: Option<T>,

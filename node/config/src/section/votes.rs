@@ -23,9 +23,8 @@ use crate::{
     reader::Section,
 };
 
-/// As in the reference system: `disktimeout`.
+/// The default of `disktimeout` in Oracle Clusterware.
 pub(crate) const DEFAULT_DISK_TIMEOUT: Duration = Duration::from_secs(200);
-/// The words of `tie_break`.
 pub(crate) const TIE_BREAKS: [(&str, TieBreakWord); 5] = [
     ("none", TieBreakWord::None),
     ("witness", TieBreakWord::Witness),

@@ -23,10 +23,10 @@ use crate::{
     section::{floating_ip::split, policies},
 };
 
-/// The only port that a file can say.
+/// The only port that the file accepts.
 const PORT: u32 = 29003;
 
-/// Where the web manager answers.
+/// The web manager's floating address.
 pub(crate) struct WebDraft {
     address: Spanned<IpAddr>,
     device: Option<String>,
@@ -86,7 +86,7 @@ impl WebDraft {
             exclusive: Exclusive::No,
             placement: Placement::Ordered,
             pools: Vec::new(),
-            // Where others go does not depend on it.
+            // It does not affect the placement of other groups.
             load: 0,
             enabled: true,
             on_quorum_loss: None,

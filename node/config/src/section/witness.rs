@@ -21,11 +21,9 @@ use crate::{
     reader::Section,
 };
 
-/// Where a witness answers when its port is not given.
 pub(crate) const DEFAULT_WITNESS_PORT: u16 = 29004;
-/// How the witness of the short form is called.
+/// The name of the witness that `witness` of `[cluster]` defines.
 pub(crate) const SHORT_NAME: &str = "witness";
-/// The words of `kind`.
 pub(crate) const WITNESS_KINDS: [(&str, WitnessKind); 2] =
     [("voter", WitnessKind::Voter), ("register", WitnessKind::Register)];
 
@@ -47,7 +45,7 @@ pub(crate) fn read(section: Section<'_>) -> WitnessDraft {
     draft
 }
 
-/// `address = "…"` or `addresses = ["…", …]`; and whether all of them could be read.
+/// Reads `address` or `addresses`; the flag tells whether all were valid.
 fn addresses(section: &Section<'_>) -> (Vec<Spanned<IpAddr>>, bool) {
     let key = if section.writes("addresses") { "addresses" } else { "address" };
     let other = section.get(if key == "address" { "addresses" } else { "address" });
@@ -107,7 +105,7 @@ pub(crate) fn short(section: &Section<'_>) -> Option<WitnessDraft> {
     let (address, port) = match place.parse::<SocketAddr>() {
         Ok(place) if place.port() > 0 => (Some(Spanned::new(text.span(), place.ip())), place.port()),
         _ => {
-            // Without a port: whatever is wrong is wrong with the address.
+            // Without a port, any error is in the address.
             let bare = place.rsplit_once(':').filter(|(host, _)| !host.contains(':')).map(|(host, _)| host);
             let remedy = match (bare, parse_address(place)) {
                 (_, Ok(address)) => return Some(draft(Some(Spanned::new(text.span(), address)), span)),

@@ -1,4 +1,4 @@
-//! Agents that stop their resources, and the time that a guard has for that.
+//! Warns if OCF agents may need longer to stop than the guard's budget.
 
 use std::time::Duration;
 
@@ -15,10 +15,10 @@ use crate::{
     units::format_duration,
 };
 
-/// An agent that ends a server or a mount looks once a second whether that has ended.
+/// An agent that stops a daemon or a mount typically polls once a second.
 const A_STOP_TAKES: Duration = Duration::from_secs(1);
 
-/// What is not stopped within `guard_budget` is left to the watchdog, which takes the whole machine.
+/// If a resource has not stopped within `guard_budget`, the watchdog resets the machine.
 pub(super) fn slow_stops(reading: &Reading, draft: &Draft) -> Option<Problem> {
     let cluster = draft.cluster.as_ref()?;
     let budget = match cluster.timing.as_ref()? {

@@ -1,4 +1,4 @@
-//! Limits of programs that this machine cannot hold them to.
+//! Warns of resource limits that this machine cannot enforce.
 
 use tasuki_core::config::ClusterConfig;
 
@@ -7,7 +7,7 @@ use crate::{
     scripts::programs,
 };
 
-/// Programs that run without their limits on a machine that lacks these `controllers` of control groups.
+/// Warns of programs whose limits need the cgroup controllers in `lacks`.
 #[must_use]
 pub fn limits_warning(config: &ClusterConfig, lacks: &[&str]) -> Option<Problem> {
     let limited = programs(config).filter(|(_, exec)| {

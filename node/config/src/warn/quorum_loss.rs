@@ -1,4 +1,4 @@
-//! What is said of a quorum's loss in two places, and has to fit: by the group, and by its resources.
+//! Warns if `on_quorum_loss` of a group does not match its resources or this machine.
 
 use tasuki_core::config::{ClusterConfig, QuorumLoss};
 
@@ -44,7 +44,8 @@ pub(super) fn read_only(reading: &Reading, group: &GroupDraft) -> Vec<Problem> {
     stopped.filter_map(|resource| resource.name.as_ref()).map(warning).collect()
 }
 
-/// Groups that are to be frozen, on a machine that cannot do it: they are stopped there instead.
+/// Warns of groups with `on_quorum_loss = "freeze"` on a machine without the cgroup freezer, which stops them
+/// instead.
 #[must_use]
 pub fn freezer_warning(config: &ClusterConfig, can_freeze: bool) -> Option<Problem> {
     let frozen = config.groups.iter().filter(|(_, group)| group.on_quorum_loss == QuorumLoss::Freeze);

@@ -1,5 +1,4 @@
-//! Fencing devices, with their secrets: what is written is what is read again. Whoever shows it to
-//! people hides them first.
+//! Writes fencing devices, including their secrets. Callers that show the result must redact them first.
 
 use tasuki_core::{
     config::{FenceConfig, FenceKind, ServerConfig},

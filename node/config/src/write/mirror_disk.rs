@@ -1,4 +1,4 @@
-//! Mirrored disks.
+//! Writes the keys of a mirrored disk.
 
 use std::path::Path;
 

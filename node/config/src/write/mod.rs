@@ -1,4 +1,4 @@
-//! Writes a configuration as the file that reads back to it. What equals its default is left out.
+//! Writes a configuration as TOML that parses back to it. Default values are omitted.
 
 mod fence;
 mod mirror_disk;
@@ -32,8 +32,8 @@ pub fn to_toml(config: &ClusterConfig) -> String {
     render(&sheets(config))
 }
 
-/// The keys of a resource with their values, as its section of the file has them; what equals its default is left
-/// out, and so are its name and type. `None` when there is no such resource.
+/// The keys and values of a resource's section, without its name, type and default values. `None` if there is
+/// no such resource.
 #[must_use]
 pub fn resource_keys(config: &ClusterConfig, name: &ResourceName) -> Option<Vec<(String, String)>> {
     let tree = TypeTree::new(&config.types).unwrap_or_else(|_| TypeTree::built_in());
@@ -74,7 +74,7 @@ pub(crate) fn sheets(config: &ClusterConfig) -> Vec<Sheet> {
     sheets
 }
 
-/// The monitors of mirrored disks that are as they come by themselves.
+/// The monitors of mirrored disks that equal the automatically added ones.
 fn automatic_monitors(config: &ClusterConfig) -> Vec<&MonitorName> {
     let others = config.monitors.iter().filter(|(_, monitor)| !monitor.kind.is_of_mirror());
     let others = others.map(|(name, monitor)| (name.clone(), monitor.clone())).collect();
@@ -101,7 +101,7 @@ fn group_sheet(name: &str, group: &GroupConfig) -> Sheet {
     sheet
 }
 
-/// All but those that its resources bring.
+/// Writes the dependencies, except the implicit ones.
 fn dependencies(
     sheet: &mut Sheet,
     start: &[StartDependency],

@@ -1,4 +1,4 @@
-//! Monitors.
+//! Writes `[[monitor]]` sections.
 
 use std::time::Duration;
 

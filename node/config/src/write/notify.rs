@@ -1,4 +1,4 @@
-//! Who is told of alerts.
+//! Writes the `[notify]` sections.
 
 use std::path::PathBuf;
 

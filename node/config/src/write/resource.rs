@@ -1,4 +1,4 @@
-//! Resources, in groups and outside of them.
+//! Writes group members and standalone resources.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -48,7 +48,7 @@ pub(super) fn member(
     sheet
 }
 
-/// A resource outside every group.
+/// A standalone resource.
 pub(super) fn alone(
     name: &ResourceName,
     definition: &ResourceDefinition,
@@ -106,15 +106,15 @@ fn begin(
 /// What the writer must know of a type.
 #[derive(Default)]
 pub(super) struct TypeWords {
-    /// The built-in type that it is, or inherits from first.
+    /// The nearest built-in type in its chain of bases.
     of: Option<&'static ResourceType>,
-    /// What its resources have where they say nothing, as far as user types decide that.
+    /// The defaults that user types give, as TOML.
     presets: BTreeMap<String, String>,
     /// The attributes that user types add.
     added: Vec<(String, ValueKind)>,
 }
 
-/// All types: there are few of them, and many resources.
+/// Computed once for all types, because there are few types and many resources.
 pub(super) fn type_words(tree: &TypeTree) -> BTreeMap<TypeName, TypeWords> {
     let words = |name: &TypeName| {
         let added = tree.attributes(name).into_iter().filter(|one| added_by(tree, one));
@@ -172,7 +172,7 @@ fn write_floating_ip(sheet: &mut Sheet, floating: &FloatingIpConfig, settings: &
     }
 }
 
-/// What follows a failure; in the words of groups, or in those of resources outside of them.
+/// Writes the failure policies; a standalone resource uses `restart_attempts`.
 fn policies(sheet: &mut Sheet, resource: &ResourceConfig, alone: bool) {
     let default = default_start_failure(matches!(resource.kind, ResourceKind::FloatingIp(_)));
     let start = resource.on_start_failure;
@@ -198,7 +198,7 @@ fn policies(sheet: &mut Sheet, resource: &ResourceConfig, alone: bool) {
     sheet.time_unless(Duration::ZERO, "failure_interval", resource.failure_interval);
 }
 
-/// The attributes that user types add, from what scripts find.
+/// Writes the attributes that user types add, from their environment values.
 fn attributes(sheet: &mut Sheet, type_name: &TypeName, resource: &ResourceConfig, types: &Types) {
     for (name, kind) in types.get(type_name).into_iter().flat_map(|words| &words.added) {
         let Some(text) = resource.attributes.get(&name.to_uppercase()) else { continue };
@@ -208,7 +208,7 @@ fn attributes(sheet: &mut Sheet, type_name: &TypeName, resource: &ResourceConfig
     }
 }
 
-/// The value that scripts find as this text.
+/// Parses the environment value of an attribute.
 fn read_back(kind: ValueKind, text: &str) -> Option<Value> {
     match kind {
         ValueKind::String => Some(Value::String(text.to_owned())),

@@ -1,4 +1,4 @@
-//! Settings of the cluster, networks, servers, heartbeats and pools.
+//! Writes the cluster settings, networks, servers, witnesses, heartbeats, votes and pools.
 
 use tasuki_core::{
     config::{ClusterConfig, HeartbeatPath, PoolConfig, Role, ServerConfig, TieBreak},
@@ -67,7 +67,7 @@ pub(super) fn sheets(config: &ClusterConfig) -> Vec<Sheet> {
     sheets
 }
 
-/// What cannot be told from the rest of the file.
+/// `[votes]`, if it has values that the rest of the file does not imply.
 fn votes(config: &ClusterConfig) -> Option<Sheet> {
     let votes = &config.settings.votes;
     let mut sheet = Sheet::new("[votes]");

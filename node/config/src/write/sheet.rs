@@ -1,10 +1,10 @@
-//! One section of the file, as keys with what stands behind them.
+//! One section of a file that is being written: its header, keys and values.
 
 use std::{collections::BTreeMap, time::Duration};
 
 use super::text::{inline, quoted, time};
 
-/// What stands behind a key.
+/// The value of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Item {
     /// A value as TOML writes it.
@@ -47,12 +47,11 @@ impl Sheet {
         sheet
     }
 
-    /// A key with its value.
     pub(crate) fn pair(&mut self, key: &str, value: impl Into<String>) {
         self.lines.push((key.to_owned(), Item::Value(value.into())));
     }
 
-    /// A key, unless its value is the default: that of the type, or this one.
+    /// Adds a key, unless its value equals the type's default or, without one, `default`.
     pub(crate) fn unless(&mut self, default: &str, key: &str, value: impl Into<String>) {
         let value = value.into();
         if self.presets.get(key).map_or(default, String::as_str) != value {
@@ -65,7 +64,6 @@ impl Sheet {
         self.unless(&time(default), key, time(value));
     }
 
-    /// A key with a table.
     pub(crate) fn table<K: Into<String>>(
         &mut self,
         key: &str,

@@ -1,4 +1,4 @@
-//! Values as TOML writes them.
+//! Formats values as TOML.
 
 use std::{fmt::Write as _, time::Duration};
 
@@ -6,12 +6,11 @@ use tasuki_core::config::Value;
 
 use crate::units::format_duration;
 
-/// The word of a value.
+/// The keyword for an enumerated value.
 pub(crate) fn word<T: PartialEq + Copy>(words: &[(&'static str, T)], value: T) -> &'static str {
     words.iter().find(|(_, known)| *known == value).map_or("", |(word, _)| word)
 }
 
-/// A value of an attribute.
 pub(crate) fn value(value: &Value) -> String {
     match value {
         Value::String(text) => quoted(text),
@@ -21,7 +20,6 @@ pub(crate) fn value(value: &Value) -> String {
     }
 }
 
-/// A duration.
 pub(crate) fn time(span: Duration) -> String {
     quoted(&format_duration(span))
 }

@@ -1,4 +1,4 @@
-//! Resources of types that are tables, and what monitors look at by one.
+//! Writes the keys of table-driven resource types and probes.
 
 use std::collections::BTreeMap;
 
@@ -27,7 +27,7 @@ pub(super) fn write(sheet: &mut Sheet, rows: &[BuiltIn], typed: &TypedConfig) {
         let default = row.default.value().map(|default| written(Some(row.kind), &default));
         sheet.unless(&default.unwrap_or_default(), row.name, written(Some(row.kind), given));
     }
-    // What only a later version knows is kept as it is.
+    // Keys from a later version are kept unchanged.
     let told = rows.iter().any(|row| row.kind == AttributeKind::Parameters);
     let unknown = |name: &str| kind(name).is_none() && !(told && name.starts_with(PARAMETER));
     for (name, given) in typed.values.iter().filter(|(name, _)| unknown(name)) {
@@ -45,7 +45,7 @@ pub(super) fn write(sheet: &mut Sheet, rows: &[BuiltIn], typed: &TypedConfig) {
     }
 }
 
-/// What an agent is told, by the names that it knows.
+/// The agent's parameters, without their prefix.
 fn parameters(values: &BTreeMap<String, Value>) -> Vec<(String, String)> {
     let own = values.iter().filter_map(|(name, given)| Some((name.strip_prefix(PARAMETER)?, given)));
     own.map(|(name, given)| (quoted_key(name), value(given))).collect()

@@ -1,4 +1,4 @@
-//! Resource types that users added.
+//! Writes `[[type]]` sections.
 
 use std::time::Duration;
 

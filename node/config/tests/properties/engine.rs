@@ -1,6 +1,5 @@
-//! Types, pools, resources outside groups, dependencies and monitors, put on any cluster so that
-//! the whole is right: each thing depends only on what came before it, and asks for no server that
-//! it could not have.
+//! Generates valid types, pools, standalone resources, dependencies and monitors for any cluster. Each
+//! depends only on earlier ones, and names only servers that it can use.
 
 use std::collections::BTreeMap;
 

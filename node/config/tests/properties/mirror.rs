@@ -1,4 +1,4 @@
-//! Mirrored disks put on a configuration, one for each group that has servers enough.
+//! Generates a mirrored disk for each group that has enough servers.
 
 use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
