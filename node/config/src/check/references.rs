@@ -73,7 +73,7 @@ fn alone(reading: &Reading, servers: &Known<'_>, pools: &Known<'_>, definition: 
 
 fn in_group(reading: &Reading, servers: &Known<'_>, group: &GroupDraft) {
     let names = group.resources.iter().map(|resource| resource.name.as_ref());
-    let resources = Known::new("resource of its group", names);
+    let resources = Known::new("resource in its group", names);
     let own: Vec<&str> = group.servers.iter().map(|server| server.get_ref().as_str()).collect();
     for resource in &group.resources {
         let name = label(resource.name.as_ref());

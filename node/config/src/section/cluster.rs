@@ -9,6 +9,9 @@
 //! - 2 × `beat` ≤ `election_min` < `election_max`
 //! - `lease` > 3 × `election_max` + `beat`, so that the surviving servers keep their leases through an election
 //! - `clock_margin` ≥ its default, which is computed from `lease`, `guard_budget` and `watchdog`
+//!
+//! With `detect = "auto"` and no tie-break, the percentages differ: `beat` and `election_min` are 10 %, `path_late`
+//! is 20 % and `path_lost` is 40 %.
 
 use std::{sync::LazyLock, time::Duration};
 
