@@ -1,5 +1,4 @@
-//! What is no TOML, in words for those who wrote it: the parser says what it expected, and this what to
-//! type instead.
+//! Turns TOML syntax errors into messages that say what to type instead.
 
 use std::collections::BTreeSet;
 
@@ -27,22 +26,22 @@ const LISTS: [&str; 11] = [
     "witness",
 ];
 
-/// Reports each slip once, and says whether what is left of the file can still be judged.
+/// Reports each syntax error once, and returns whether the rest of the file can still be checked.
 pub(crate) fn report(reading: &Reading, errors: &[toml::de::Error]) -> bool {
     let whole = errors.iter().all(|error| error.message() == DUPLICATE_KEY);
     let mut lines = BTreeSet::new();
     for error in errors {
         let span = error.span().unwrap_or(0..0);
         let (line, section) = reading.source.line_and_section(&span);
-        // One slip often makes several errors: more in its line, or, for a section that is there
-        // twice, one for each of its keys. The first says it best.
+        // One mistake often causes several errors: more in its line or, for a duplicate section, one for each
+        // key. Report only the first.
         if lines.contains(&line) || lines.contains(&section) {
             continue;
         }
         lines.insert(line);
         let (code, slip) = if error.message() == DUPLICATE_KEY {
             let list = list_in_single_brackets(reading, &span);
-            // Who reads the sections says it once for all of them.
+            // The section reader reports this once for all of them.
             if whole && list.is_some() {
                 continue;
             }
@@ -74,9 +73,9 @@ fn twice(span: &Span, list: Option<&str>) -> Slip {
     let (message, remedy) = match list {
         Some(name) => (
             format!("a second section [{name}]"),
-            format!("use `[[{name}]]`, with two brackets, for each of them"),
+            format!("use `[[{name}]]`, in double brackets, for each of them"),
         ),
-        None => ("this key or section is here twice".to_owned(), "take one of the two out".to_owned()),
+        None => ("duplicate key or section".to_owned(), "remove one of the two".to_owned()),
     };
     Slip { span: span.clone(), message, found: None, remedy }
 }
@@ -86,13 +85,15 @@ fn slip(reading: &Reading, span: &Span, parser: &str) -> Slip {
     let at = span.start.saturating_sub(start).min(line.len());
     character(start, line).or_else(|| value(start, line, at)).unwrap_or_else(|| Slip {
         span: span.clone(),
-        message: format!("this is not TOML: {parser}"),
+        message: format!("invalid TOML: {parser}"),
         found: None,
-        remedy: "correct this line: text needs quotes, lists need brackets, one key a line".to_owned(),
+        remedy:
+            "correct this line: strings need quotes, lists need brackets, and each key needs its own line"
+                .to_owned(),
     })
 }
 
-/// A character that looks like one of TOML's: word processors and web pages put them there.
+/// Detects a look-alike of a TOML character, as pasted from a word processor or a web page.
 fn character(start: usize, line: &str) -> Option<Slip> {
     let (at, found) = stray(line)?;
     let (name, instead) = look_alike(found)?;
@@ -103,17 +104,17 @@ fn character(start: usize, line: &str) -> Option<Slip> {
     };
     Some(Slip {
         span: start + at..start + at + found.len_utf8(),
-        message: format!("there is {name}{shown} in this line"),
+        message: format!("this line contains {name}{shown}"),
         found: Some(format!("U+{:04X}", u32::from(found))),
         remedy: match instead {
             Some(' ') => "type a plain space instead".to_owned(),
             Some(plain) => format!("type {plain} instead"),
-            None => "delete it, or type the line anew".to_owned(),
+            None => "delete it, or retype the line".to_owned(),
         },
     })
 }
 
-/// The first look-alike outside of texts and comments, or in a text that nothing closes.
+/// The first look-alike outside strings and comments, or in an unterminated string.
 fn stray(line: &str) -> Option<(usize, char)> {
     let mut open = None;
     let mut inside = None;
@@ -134,7 +135,7 @@ fn stray(line: &str) -> Option<(usize, char)> {
     inside
 }
 
-/// What a character is called, and the one that was meant.
+/// The name of a look-alike, and the character that it resembles.
 fn look_alike(c: char) -> Option<(&'static str, Option<char>)> {
     Some(match c {
         '“' | '”' | '„' | '‟' | '«' | '»' | '″' => ("a curly quote", Some('"')),
@@ -143,13 +144,13 @@ fn look_alike(c: char) -> Option<(&'static str, Option<char>)> {
         '\u{2000}'..='\u{200a}' | '\u{205f}' | '\u{3000}' => ("a wide or narrow space", Some(' ')),
         '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{feff}' | '\u{ad}' => ("an invisible character", None),
         '–' | '—' | '−' | '‐' | '‑' => ("a dash", Some('-')),
-        // The full-width forms of ASCII stand in its order.
+        // The full-width forms are in ASCII order.
         '\u{ff01}'..='\u{ff5e}' => ("a full-width character", char::from_u32(u32::from(c) - 0xfee0)),
         _ => return None,
     })
 }
 
-/// A value without the quotes that it needs, or another language's word for yes or no.
+/// Detects an unquoted string, or a boolean in another spelling.
 fn value(start: usize, line: &str, at: usize) -> Option<Slip> {
     let from = line.get(..at)?.rfind(['=', ',', '[', '{']).map(|at| at + 1)?;
     // Not in a header, nor in a list over several lines.
@@ -162,10 +163,11 @@ fn value(start: usize, line: &str, at: usize) -> Option<Slip> {
     if text.is_empty() {
         let rest = line[from..].trim_start();
         let empty = line[..from].ends_with('=') && (rest.is_empty() || rest.starts_with('#'));
-        return slip(format!("`{key}` has no value"), "write one after the `=`".to_owned()).filter(|_| empty);
+        return slip(format!("`{key}` has no value"), "add a value after the `=`".to_owned())
+            .filter(|_| empty);
     }
     if let Some(truth) = truth(text) {
-        return slip(format!("`{text}` is no value in TOML"), format!("write {truth}"));
+        return slip(format!("`{text}` is not a valid TOML value"), format!("write {truth}"));
     }
     let number = text.bytes().all(|b| b.is_ascii_digit() || b"+-_".contains(&b));
     let bare = !number && !text.contains(['"', '\'']) && !text.contains(" = ");

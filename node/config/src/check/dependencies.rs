@@ -1,4 +1,4 @@
-//! Resources that would wait for each other for ever.
+//! Detects dependency cycles among the resources of a group.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use crate::{
 
 struct Node<'a> {
     name: &'a Name,
-    /// What must be online before it, and where that is written; nowhere when it is the default.
+    /// Its dependencies, each with the name as written; `None` for one from the default order.
     before: Vec<(&'a str, Option<&'a Name>)>,
 }
 
@@ -25,7 +25,7 @@ pub(crate) fn check(reading: &Reading, group: &GroupDraft) {
 }
 
 fn nodes(group: &GroupDraft) -> BTreeMap<&str, Node<'_>> {
-    // The default order. As where the group runs, what has an order of its own is left out of it.
+    // As at run time, a resource with `depends_on` takes no part in the default order.
     let rank = |resource: &ResourceDraft| resource.kind.as_ref().and_then(KindDraft::rank);
     let mut nodes = BTreeMap::new();
     for resource in &group.resources {
@@ -77,15 +77,15 @@ fn report(reading: &Reading, nodes: &BTreeMap<&str, Node<'_>>, cycle: &[&str], p
     });
     let remedy = match by_default {
         Some(name) => format!(
-            "`{name}` waits for the floating addresses by default: give it a `depends_on` of its own, or take \
-             one of the others out"
+            "`{name}` depends on the floating addresses by default: give it an explicit `depends_on`, \
+             or remove one of the other dependencies"
         ),
-        None => "take one of these dependencies out".to_owned(),
+        None => "remove one of these dependencies".to_owned(),
     };
     let problem = reading
-        .problem(Code::DependencyCycle, &place.span(), "these resources wait for each other")
+        .problem(Code::DependencyCycle, &place.span(), "these resources form a dependency cycle")
         .found(shown.join(" after "))
-        .expected("an order in which they can start")
+        .expected("dependencies without a cycle")
         .remedy(remedy);
     reading.add(problem);
 }

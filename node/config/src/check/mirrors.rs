@@ -1,5 +1,5 @@
-//! Mirrored disks: enough servers, areas that nothing else uses, ports, and no voting file on one
-//! (R18).
+//! Checks mirrored disks: the number of servers, unique areas, mount points and ports, and that no voting
+//! file is on one (R18).
 
 use std::{
     collections::BTreeMap,
@@ -16,11 +16,11 @@ use crate::{
     spell::one_of,
 };
 
-/// Two copies. Wire format, maps and data path are made for four; but of three, the two that outlive a
-/// primary may each have another part of what it had acknowledged to nobody, and no map names that: a
-/// block could be read in one way, and after the next loss in another.
+/// The wire format, dirty maps and data path allow four replicas. But with three, the two that survive a
+/// primary may each hold different unacknowledged writes, which no map records: a block could change its
+/// content at the next failure.
 const COPIES: usize = 2;
-/// Whoever has no port of its own in the file.
+/// The web manager's default port.
 const WEB_PORT: u16 = 29003;
 
 pub(crate) fn check(reading: &Reading, draft: &Draft) {
@@ -51,16 +51,15 @@ fn copies(reading: &Reading, group: &GroupDraft, name: &str, disk: &MirrorDraft)
         return; // without servers at all: that has been reported
     }
     let found = if servers == 1 { "one server".to_owned() } else { format!("{servers} servers") };
-    let message =
-        format!("mirrored disk {name} cannot have its copies on the servers of group {}", group.label());
+    let message = format!("mirrored disk {name} needs exactly two servers in group {}", group.label());
     let problem = reading
         .problem(Code::MirrorCopies, &disk.span, message)
         .found(found)
-        .expected("two servers: each keeps one copy")
+        .expected("two servers, one for each replica")
         .remedy(if servers == 1 {
             "add a second server to `servers` of the group, or use a disk that is not mirrored"
         } else {
-            "leave two servers in the group: what would differ after a loss is known of two copies only"
+            "keep two servers in the group: only two replicas are supported"
         });
     reading.add(problem);
 }
@@ -111,21 +110,25 @@ fn areas(
 }
 
 fn twice(reading: &Reading, path: &Spanned<PathBuf>, this: &str, first: &Use, server: &Name) {
-    let message = format!("{this} is {} too, on {}", first.what, server.get_ref());
+    let message = format!("{this} is also {} on {}", first.what, server.get_ref());
     let problem = reading
         .problem(Code::MirrorArea, &path.span(), message)
         .found(format!("`{}`, first used{}", path.get_ref().display(), reading.source.in_line(&first.span)))
         .expected("an area that nothing else uses")
-        .remedy("give each its own partition or file; a management area needs 10 MB");
+        .remedy("give each area its own partition or file; a management area needs 10 MB");
     reading.add(problem);
 }
 
 fn on_itself(reading: &Reading, path: &Spanned<PathBuf>, this: &str, mount: &Path) {
     let problem = reading
-        .problem(Code::MirrorArea, &path.span(), format!("{this} would be a file on the disk itself"))
-        .found(format!("`{}`, below its own mount `{}`", path.get_ref().display(), mount.display()))
-        .expected("a place that is there before the disk is mounted")
-        .remedy("choose a path outside the mount");
+        .problem(
+            Code::MirrorArea,
+            &path.span(),
+            format!("{this} would be stored on the mirrored disk itself"),
+        )
+        .found(format!("`{}`, under its own mount point `{}`", path.get_ref().display(), mount.display()))
+        .expected("a path that exists before the disk is mounted")
+        .remedy("choose a path outside the mount point");
     reading.add(problem);
 }
 
@@ -139,17 +142,17 @@ fn per_server(reading: &Reading, draft: &Draft, group: &GroupDraft, name: &str, 
         if !servers.has(server) || own.contains(&word) || own.is_empty() {
             continue;
         }
-        let message = format!("`per_server` of {name} names `{word}`, which keeps no copy of it");
+        let message = format!("`per_server` of {name} names `{word}`, which has no replica of it");
         let problem = reading
             .problem(Code::UnknownName, &server.span(), message)
             .found(format!("`{word}`"))
             .expected(one_of(own.iter().copied()))
-            .remedy(format!("add `{word}` to the servers of group {}, or take it out here", group.label()));
+            .remedy(format!("add `{word}` to the servers of group {}, or remove it here", group.label()));
         reading.add(problem);
     }
 }
 
-/// A network that is named has to be there, with an address of every server that keeps a copy.
+/// The replication network must exist, and every server with a replica must have an address on it.
 fn network(reading: &Reading, draft: &Draft, group: &GroupDraft, name: &str, disk: &MirrorDraft) {
     let Some(network) = &disk.network else { return };
     let networks = Known::new("network", draft.networks.iter().map(|network| network.name.as_ref()));
@@ -166,7 +169,7 @@ fn network(reading: &Reading, draft: &Draft, group: &GroupDraft, name: &str, dis
     };
     let Some(server) = group.servers.iter().find(lacks) else { return };
     let message = format!(
-        "server {} keeps a copy of {name}, but has no address on network {}",
+        "server {} has a replica of {name}, but no address on network {}",
         server.get_ref(),
         network.get_ref()
     );
@@ -178,7 +181,7 @@ fn network(reading: &Reading, draft: &Draft, group: &GroupDraft, name: &str, dis
     reading.add(problem);
 }
 
-/// Where two disks would be mounted, on servers that may have both.
+/// Reports two disks with one mount point and a server in common.
 fn mounts(reading: &Reading, draft: &Draft) {
     let mut seen: Vec<(&GroupDraft, &str, &Spanned<PathBuf>)> = Vec::new();
     for (group, name, disk) in disks(draft) {
@@ -189,26 +192,30 @@ fn mounts(reading: &Reading, draft: &Draft) {
         let first = seen.iter().find(|(other, _, at)| at.get_ref() == mount.get_ref() && shares(other));
         if let Some((_, first, at)) = first {
             let problem = reading
-                .problem(Code::MirrorArea, &mount.span(), format!("{name} is mounted where {first} is"))
+                .problem(
+                    Code::MirrorArea,
+                    &mount.span(),
+                    format!("{name} has the same mount point as {first}"),
+                )
                 .found(format!(
                     "`{}`, first{}",
                     mount.get_ref().display(),
                     reading.source.in_line(&at.span())
                 ))
-                .expected("a folder of its own")
-                .remedy("choose another folder for one of the two");
+                .expected("a unique mount point")
+                .remedy("change one of the two mount points");
             reading.add(problem);
         }
         seen.push((group, name, mount));
     }
 }
 
-/// All disks of a server answer on one port, which nothing else has.
+/// All mirrored disks share one replication port, which nothing else may use.
 fn ports(reading: &Reading, draft: &Draft) {
     let Some(cluster) = &draft.cluster else { return };
     let mut used: BTreeMap<u16, String> = BTreeMap::from([
-        (cluster.port, "the servers' own calls".to_owned()),
-        (cluster.heartbeat_port, "heartbeats".to_owned()),
+        (cluster.settings.port, "the cluster API".to_owned()),
+        (cluster.settings.heartbeat_port, "heartbeats".to_owned()),
         (WEB_PORT, "the web manager".to_owned()),
     ]);
     let mut common: Option<(u16, &str)> = None;
@@ -216,19 +223,19 @@ fn ports(reading: &Reading, draft: &Draft) {
         let port = *disk.port.get_ref();
         match common {
             Some((first, of)) if first != port => {
-                let message = format!("{name} and {of} have different ports for mirror data");
+                let message = format!("{name} and {of} have different replication ports");
                 let problem = reading
                     .problem(Code::MirrorPort, &disk.port.span(), message)
                     .found(format!("{port}, and {first} for {of}"))
                     .expected("one port for all mirrored disks")
-                    .remedy(format!("give both `port = {first}`, or take the key out"));
+                    .remedy(format!("set `port = {first}` on both, or remove the key"));
                 reading.add(problem);
             }
             Some(_) => {}
             None => {
                 taken(reading, &used, &disk.port, name);
                 common = Some((port, name));
-                used.insert(port, "mirror data".to_owned());
+                used.insert(port, "replication".to_owned());
             }
         }
     }
@@ -242,14 +249,14 @@ fn ports(reading: &Reading, draft: &Draft) {
 fn taken(reading: &Reading, used: &BTreeMap<u16, String>, port: &Spanned<u16>, name: &str) {
     let Some(by) = used.get(port.get_ref()) else { return };
     let problem = reading
-        .problem(Code::MirrorPort, &port.span(), format!("a port of {name} is taken by {by}"))
+        .problem(Code::MirrorPort, &port.span(), format!("a port of {name} is already used by {by}"))
         .found(format!("`{}`", port.get_ref()))
-        .expected("a port of its own")
-        .remedy("choose another one; 29051 is the usual one for mirror data");
+        .expected("an unused port")
+        .remedy("choose another port; the default for replication is 29051");
     reading.add(problem);
 }
 
-/// R18: the halves of a mirrored volume can differ, so no vote may stand on one.
+/// R18: the replicas of a mirrored disk can diverge, so it must not hold a voting file.
 fn voting_files(reading: &Reading, draft: &Draft) {
     for file in draft.voting_files() {
         let path = file.get_ref();
@@ -267,13 +274,13 @@ fn voting_files(reading: &Reading, draft: &Draft) {
         let problem = reading
             .problem(Code::VotingFileOnMirror, &file.span(), message)
             .found(format!("`{}`", path.display()))
-            .expected("storage that all servers reach themselves: the halves of a mirror can differ")
+            .expected("storage that all servers access directly: the replicas of a mirrored disk can diverge")
             .remedy("put it on a shared disk or on NFS, or use a [[witness]]");
         reading.add(problem);
     }
 }
 
-/// R34: said once, at the first disk.
+/// R34: one warning, at the first disk.
 pub(crate) fn restart(reading: &Reading, draft: &Draft) -> Option<Problem> {
     let (_, name, disk) = disks(draft).next()?;
     let outlives = "a device that outlives the node process; this version has none";
@@ -283,11 +290,11 @@ pub(crate) fn restart(reading: &Reading, draft: &Draft) -> Option<Problem> {
                 Code::MirrorRestart,
                 &disk.span,
                 format!(
-                    "a restart of the node interrupts {name}: what uses its device is stopped and started"
+                    "a restart of the node interrupts {name}: resources that use its device are restarted"
                 ),
             )
             .found("a device that is served by the node process")
             .expected(outlives)
-            .remedy("nothing, if an interruption like that of a failover is fine when a node process dies"),
+            .remedy("none needed, if an interruption as long as a failover is acceptable when the node process dies"),
     )
 }

@@ -1,4 +1,4 @@
-//! Monitors: that there is what they watch, and what they mend.
+//! Checks the targets and recovery targets of monitors.
 
 use std::collections::BTreeMap;
 
@@ -53,15 +53,15 @@ fn process_of(reading: &Reading, draft: &Draft, monitor: &str, target: &Name) {
     let Some(resource) = draft.resources().map(|(_, resource)| resource).find(named) else { return };
     let (why, remedy) = match &resource.kind {
         Some(KindDraft::Exec(exec)) if exec.config.wait => (
-            "is synchronous: its start command ends, so no process of it goes on that could be watched",
-            "give it `wait = false` if its start command keeps running, or use a monitor of type \"exec\"",
+            "is synchronous: its start command exits and leaves no process to watch",
+            "set `wait = false` if its start command keeps running, or use a monitor of type \"exec\"",
         ),
         Some(KindDraft::FloatingIp(_)) => {
             ("is an address, which has no process", "watch an exec resource with `wait = false`")
         }
         Some(KindDraft::MirrorDisk(_)) => (
             "is a mirrored disk, which has no process",
-            "use a monitor of type \"mirror\": one comes by itself",
+            "use a monitor of type \"mirror\"; one is added automatically",
         ),
         Some(KindDraft::Typed(_)) => ("has no process", "watch an exec resource with `wait = false`"),
         _ => return,
@@ -78,7 +78,6 @@ fn process_of(reading: &Reading, draft: &Draft, monitor: &str, target: &Name) {
     reading.add(problem);
 }
 
-/// A monitor of a mirrored disk watches one.
 fn disk_of(reading: &Reading, draft: &Draft, monitor: &str, target: &Name) {
     let word = target.get_ref().as_str();
     let named = |resource: &&ResourceDraft| resource.name.as_ref().is_some_and(|own| own.get_ref() == word);
@@ -90,15 +89,15 @@ fn disk_of(reading: &Reading, draft: &Draft, monitor: &str, target: &Name) {
         .problem(
             Code::BadMonitor,
             &target.span(),
-            format!("monitor {monitor} watches a mirrored disk, but {word} is none"),
+            format!("monitor {monitor} watches a mirrored disk, but {word} is not one"),
         )
         .found(format!("`{word}`"))
         .expected("a resource with type = \"mirror_disk\"")
-        .remedy("name one, or use another type of monitor");
+        .remedy("set `target` to a mirrored disk, or use another monitor type");
     reading.add(problem);
 }
 
-/// A monitor that is told no address looks for that of its target.
+/// Without `address`, a `floating_ip` monitor checks the address of its target.
 fn address_of(reading: &Reading, draft: &Draft, monitor: &str, target: &Name) {
     let word = target.get_ref().as_str();
     let named = |resource: &&ResourceDraft| resource.name.as_ref().is_some_and(|own| own.get_ref() == word);
@@ -110,15 +109,15 @@ fn address_of(reading: &Reading, draft: &Draft, monitor: &str, target: &Name) {
         .problem(
             Code::BadMonitor,
             &target.span(),
-            format!("monitor {monitor} looks for a floating address, but {word} is none"),
+            format!("monitor {monitor} checks a floating address, but {word} is not one"),
         )
         .found(format!("`{word}`"))
         .expected("a resource with type = \"floating_ip\"")
-        .remedy("name one, or say which `address` to look for");
+        .remedy("set `target` to a floating address, or set `address`");
     reading.add(problem);
 }
 
-/// Where the monitors stand that others count.
+/// The span of `monitors` in each `multi` monitor.
 pub(crate) fn places(draft: &Draft) -> BTreeMap<String, Span> {
     let place = |monitor: &MonitorDraft| match &monitor.kind {
         Some(MonitorKindDraft::Look(_, places)) => {
@@ -129,14 +128,14 @@ pub(crate) fn places(draft: &Draft) -> BTreeMap<String, Span> {
     draft.monitors.iter().filter_map(place).collect()
 }
 
-/// What only the whole configuration shows, as some monitors come by themselves: that there are those which
-/// another one counts, and that they look themselves.
+/// A `multi` monitor may count only monitors that exist and are not `multi` themselves. This needs the
+/// assembled configuration, because some monitors are added automatically.
 pub(crate) fn check_counted(reading: &Reading, places: &BTreeMap<String, Span>, config: &ClusterConfig) {
     let counts = |name: &MonitorName| {
         config.monitors.get(name).is_some_and(|monitor| counted(&monitor.kind).next().is_some())
     };
     let looking = config.monitors.keys().filter(|name| !counts(name)).map(MonitorName::as_str);
-    let known = Known::all("monitor that looks itself", looking);
+    let known = Known::all("monitor with its own health check", looking);
     for (name, monitor) in &config.monitors {
         let span = places.get(name.as_str()).cloned().unwrap_or(0..0);
         for other in counted(&monitor.kind) {
@@ -151,15 +150,17 @@ fn timing(reading: &Reading, monitor: &MonitorDraft) {
     let active = *monitor.timing.get_ref() == MonitorTiming::WhileActive;
     let (message, found, remedy) = match (&monitor.kind, &monitor.target) {
         (Some(MonitorKindDraft::Pid), _) if !active => (
-            format!("monitor {name} can look only while its target runs: before that there is no process"),
+            format!(
+                "monitor {name} can run only while its target is active: there is no process to check before that"
+            ),
             "`always` with type \"pid\"",
-            "take `timing` out",
+            "remove `timing`",
         ),
         (Some(MonitorKindDraft::Pid), _) => return, // without a target: that has been reported
         (_, None) if active => (
-            format!("monitor {name} looks while its target is active, but has no target"),
+            format!("monitor {name} runs only while its target is active, but has no target"),
             "`while_active` without `target`",
-            "add target = \"…\", the name of a resource, or take `timing` out",
+            "add target = \"…\" with the name of a resource, or remove `timing`",
         ),
         _ => return,
     };
@@ -182,9 +183,9 @@ fn recovery_target(reading: &Reading, draft: &Draft, monitor: &str, recovery: &R
             .problem(
                 Code::BadMonitor,
                 &recovery.target.span(),
-                format!("monitor {monitor} does not say which `{word}` it mends"),
+                format!("the recovery target `{word}` of monitor {monitor} is ambiguous"),
             )
-            .found(format!("several things that are called `{word}`"))
+            .found(format!("several definitions named `{word}`"))
             .expected("a name that only one resource or group has, or `cluster`")
             .remedy("rename one of them");
         reading.add(problem);
@@ -194,6 +195,6 @@ fn recovery_target(reading: &Reading, draft: &Draft, monitor: &str, recovery: &R
         let groups = draft.groups.iter().map(|group| group.name.as_ref());
         let resources = draft.resources().map(|(_, resource)| resource.name.as_ref());
         let known = Known::new("resource or group", groups.chain(resources)).with(CLUSTER);
-        known.look_up(reading, &recovery.target, &format!("monitor {monitor} mends"));
+        known.look_up(reading, &recovery.target, &format!("monitor {monitor} recovers"));
     }
 }

@@ -1,4 +1,4 @@
-//! A resource added to a group.
+//! Adds a resource to a group.
 
 use tasuki_core::config::ClusterConfig;
 
@@ -10,11 +10,10 @@ use crate::{
     write::{Sheet, render, sheets},
 };
 
-/// Adds a resource to a group, with its attributes given as text as for
-/// [`edit_define`](super::edit_define).
+/// Adds a resource to a group. Attributes are given as text, as for [`edit_define`](super::edit_define).
 ///
 /// # Errors
-/// That there is no such group, or everything that would be wrong with the configuration then.
+/// The group does not exist, or the result is invalid.
 pub fn edit_member_add(
     config: &ClusterConfig,
     group: &str,
@@ -25,7 +24,7 @@ pub fn edit_member_add(
     let mut all = sheets(config);
     let Some(at) = all.iter().position(|sheet| sheet.header == "[[group]]" && sheet.name == group) else {
         let names = || config.groups.keys().map(|name| name.as_str());
-        let problem = Problem::nowhere(Code::UnknownName, source, format!("no group is called `{group}`"))
+        let problem = Problem::nowhere(Code::UnknownName, source, format!("there is no group `{group}`"))
             .found(format!("`{group}`"))
             .expected(one_of(names()))
             .remedy(did_you_mean(nearest(group, names()), "see `tasuki group status`"));

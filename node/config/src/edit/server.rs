@@ -1,4 +1,4 @@
-//! Servers that come and go while the cluster runs.
+//! Adds servers to, and removes them from, the configuration of a running cluster.
 
 use std::{collections::BTreeMap, net::IpAddr};
 
@@ -18,29 +18,28 @@ use crate::{
 pub struct NewServer {
     /// Its name.
     pub name: String,
-    /// For people.
+    /// Free text.
     pub comment: String,
     /// Its address on each network.
     pub addresses: BTreeMap<NetworkName, IpAddr>,
-    /// What it may be lost together with.
+    /// Its failure domain.
     pub domain: Option<String>,
 }
 
 /// Adds a server, with a number above all others.
 ///
 /// # Errors
-/// Everything that would be wrong with the configuration then.
+/// The result is invalid.
 pub fn edit_server_add(config: &ClusterConfig, new: &NewServer) -> Result<ClusterConfig, ConfigErrors> {
     let source = "server add";
     let name = ServerName::new(new.name.as_str());
     if config.servers.contains_key(&name) {
-        let problem =
-            Problem::nowhere(Code::DuplicateName, source, format!("there is a server {name} already"))
-                .found(format!("`{name}`"))
-                .expected("a name of its own")
-                .remedy(format!(
-                    "choose another name, or bring its machine back with `tasuki server replace {name}`"
-                ));
+        let problem = Problem::nowhere(Code::DuplicateName, source, format!("server {name} already exists"))
+            .found(format!("`{name}`"))
+            .expected("a unique name")
+            .remedy(format!(
+                "choose another name, or replace its machine with `tasuki server replace {name}`"
+            ));
         return Err(ConfigErrors::one(problem));
     }
     let server = ServerConfig {
@@ -52,7 +51,7 @@ pub fn edit_server_add(config: &ClusterConfig, new: &NewServer) -> Result<Cluste
         fencing: Vec::new(),
     };
     let mut edited = config.clone();
-    // The web manager's own group is on all of them.
+    // The web manager's group may run on every server.
     if let Some(web) =
         edited.groups.get_mut(&WEB_GROUP.into()).filter(|web| web_address(WEB_GROUP, web).is_some())
     {
@@ -62,10 +61,10 @@ pub fn edit_server_add(config: &ClusterConfig, new: &NewServer) -> Result<Cluste
     Ok(parse_unnumbered(&to_toml(&edited), source, config)?.config)
 }
 
-/// Takes a server out of everything that names it.
+/// Removes a server and every reference to it.
 ///
 /// # Errors
-/// What needs it, or what would be wrong with the configuration then.
+/// The server is still in use, or the result is invalid.
 pub fn edit_server_remove(config: &ClusterConfig, gone: &ServerName) -> Result<ClusterConfig, ConfigErrors> {
     let source = "server remove";
     let edited = config.without_server(gone).map_err(|needs| ConfigErrors::one(needed(gone, &needs)))?;
@@ -74,8 +73,10 @@ pub fn edit_server_remove(config: &ClusterConfig, gone: &ServerName) -> Result<C
 
 fn needed(server: &ServerName, needs: &[Needs]) -> Problem {
     let all: Vec<String> = needs.iter().map(ToString::to_string).collect();
-    Problem::nowhere(Code::StillNeeded, "server remove", format!("server {server} is still needed"))
+    Problem::nowhere(Code::StillNeeded, "server remove", format!("server {server} is still in use"))
         .found(all.join("; "))
-        .expected("nothing that needs it")
-        .remedy("name other servers there, or take these out, and push; then remove the server")
+        .expected("nothing that depends on it")
+        .remedy(
+            "assign these to other servers or remove them, push the configuration, then remove the server",
+        )
 }

@@ -1,4 +1,4 @@
-//! What somebody can choose from: the words of a key, and the types of resources and monitors.
+//! The options of form fields: the values of a key, and the types of resources and monitors.
 
 use tasuki_core::{
     config::type_tree::{Scope, TypeTree},
@@ -16,11 +16,11 @@ pub(super) fn choices(words: impl IntoIterator<Item = String>) -> Vec<Choice> {
     words.into_iter().map(|word| Choice { word, about: String::new() }).collect()
 }
 
-pub(super) fn one<T>(all: &[(&str, T)]) -> Input {
+pub(crate) fn one<T>(all: &[(&str, T)]) -> Input {
     Input::Word(choices(words(all)))
 }
 
-/// What a resource can be in a group, or outside of all.
+/// The types for a group member, or for a standalone resource.
 pub(super) fn type_choices(tree: &TypeTree, member: bool) -> Vec<Choice> {
     let mut choices: Vec<(bool, usize, Choice)> = Vec::new();
     for (name, _) in tree.list() {
@@ -33,23 +33,23 @@ pub(super) fn type_choices(tree: &TypeTree, member: bool) -> Vec<Choice> {
             continue;
         }
         let order = TYPES.iter().position(|of| of.name == name.as_str()).unwrap_or(TYPES.len());
-        // For the sake of old files only.
+        // These types exist only for compatibility.
         let old = ["application", "cluster_resource"].contains(&name.as_str());
         let about = tree.comment(&name).unwrap_or_default().to_owned();
         choices.push((old, order, Choice { word: name.to_string(), about }));
     }
-    let about = "an agent of the Open Cluster Framework: write which one, such as ocf:heartbeat:Filesystem";
+    let about = "an OCF resource agent; complete its name, such as ocf:heartbeat:Filesystem";
     choices.push((false, TYPES.len(), Choice { word: "ocf:heartbeat:".to_owned(), about: about.to_owned() }));
     choices.sort_by_key(|(old, order, _)| (*old, *order));
     choices.into_iter().map(|(_, _, choice)| choice).collect()
 }
 
-/// What a monitor of this type finds well.
+/// The condition that a monitor of this type checks.
 pub(super) fn about_monitor(name: &str) -> String {
     let own = match name {
-        "pid" => "the process of a program is there",
-        "mirror" => "the copy of a mirrored disk",
-        "mirror_link" => "the link of a mirrored disk",
+        "pid" => "the process of a program is running",
+        "mirror" => "the local replica of a mirrored disk is healthy",
+        "mirror_link" => "the replication link of a mirrored disk is up",
         _ => "",
     };
     let table = LOOKS.iter().find(|look| look.name == name).map_or("", |look| look.doc);

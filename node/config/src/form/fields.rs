@@ -1,8 +1,8 @@
-//! Which fields a section has. Those of resources and monitors come from the tables of types; what the others mean,
-//! the manual says.
+//! The form fields of each section. Those of `[cluster]`, resources and probes come from key tables; the
+//! others take their descriptions from `docs/configuration.md`.
 
 use tasuki_core::{
-    config::{Value, type_tree::Attribute},
+    config::{ClusterSettings, Value, type_tree::Attribute},
     ids::TypeName,
     types::{self, AttributeKind, BuiltIn, MIRROR_DISK, ROOT, ResourceType},
 };
@@ -14,22 +14,25 @@ use super::{
     manual::{Row, row},
 };
 use crate::{
-    section::{cluster, fence, group, heartbeat, monitor, network, policies, resource, votes, witness},
+    section::{
+        cluster, exec, fence, group, heartbeat, monitor, network, policies, resource, table::Key, votes,
+        witness,
+    },
     write::text::value,
 };
 
-/// Where in a form a field stands.
+/// The part of a form in which a field is shown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Shelf {
-    /// Always in view.
+    /// Always visible.
     Front,
-    /// What an agent can be told besides.
+    /// Optional parameters of an OCF agent.
     Told,
-    /// What follows a failure.
+    /// Failure handling.
     Failure,
-    /// Times that follow from others.
+    /// Overrides of derived timeouts.
     Times,
-    /// What is seldom changed.
+    /// Rarely changed.
     More,
 }
 
@@ -38,19 +41,19 @@ pub enum Shelf {
 pub struct Field {
     /// Its key, or an entry of a table: `addresses.public`.
     pub key: String,
-    /// What it takes.
+    /// The kind of input.
     pub input: Input,
-    /// What it means, with code between backquotes.
+    /// The description, with code in backquotes.
     pub about: String,
-    /// What holds where it is empty; nothing where that is nothing, too.
+    /// The default as shown; empty if there is none.
     pub default: String,
-    /// The file needs it.
+    /// The key is required.
     pub needed: bool,
-    /// Where it stands.
+    /// The part of the form that shows it.
     pub shelf: Shelf,
 }
 
-/// What is in view of a program, an address and a disk, though it need not be there.
+/// Optional keys that are always visible.
 const FRONT: [&str; 14] = [
     "stop",
     "wait",
@@ -67,7 +70,7 @@ const FRONT: [&str; 14] = [
     "query",
     "contains",
 ];
-/// What says what follows a failure.
+/// The attributes that belong to failure handling.
 const FAILURE: [&str; 4] = ["restart_attempts", "uptime_threshold", "failure_threshold", "failure_interval"];
 
 impl Written<'_> {
@@ -143,8 +146,8 @@ impl Written<'_> {
         };
         for field in fields.iter_mut().filter(|field| field.about.is_empty()) {
             field.about = match field.key.as_str() {
-                "name" => "Its name, by which others call it.".to_owned(),
-                "comment" => "For people.".to_owned(),
+                "name" => "The name by which other sections refer to it.".to_owned(),
+                "comment" => "Free text.".to_owned(),
                 _ => String::new(),
             };
         }
@@ -158,7 +161,10 @@ impl Written<'_> {
                 |place| Field {
                     key: format!("addresses.{}", self.name(place)),
                     input: Input::Text,
-                    about: format!("Its address on this network, `{}`.", self.text_of(place, "subnet")),
+                    about: format!(
+                        "The server's address on this network, `{}`.",
+                        self.text_of(place, "subnet")
+                    ),
                     default: String::new(),
                     needed: false,
                     shelf: Shelf::Front,
@@ -176,7 +182,7 @@ impl Written<'_> {
             "[[heartbeat]]",
             [("kind", one(&heartbeat::KINDS)), ("network", Input::Word(networks)), ("device", Input::Text)],
         );
-        // Those of another kind only where they have to be taken out.
+        // Show a key of another kind only if it is set, so that it can be removed.
         let other = if self.text_of(place, "kind") == "lan" { "device" } else { "network" };
         let chosen = !self.text_of(place, "kind").is_empty();
         fields.retain(|field| !chosen || field.key != other || self.behind(place, other).is_some());
@@ -219,23 +225,21 @@ impl Written<'_> {
         let root = tree.root_of(&of_type);
         let member = place.part == Part::Member;
         let mut fields = vec![
-            field("name", Input::Text, "Its name, unique in the cluster.").needed(),
-            field("type", Input::Proposed(type_choices(&tree, member)), "What it is.").needed(),
-            field("comment", Input::Text, "For people."),
+            field("name", Input::Text, "The resource's name, unique in the cluster.").needed(),
+            field("type", Input::Proposed(type_choices(&tree, member)), "The resource type.").needed(),
+            field("comment", Input::Text, "Free text."),
         ];
         let Some(root) = root.filter(|root| root.name != ROOT) else { return fields };
         let mut attributes = tree.attributes(&of_type);
         attributes.retain(|one| !["name", "type", "comment", "on_stop_failure"].contains(&one.name.as_str()));
         attributes.retain(|one| !member || !resource::OF_THE_GROUP.contains(&one.name.as_str()));
-        // What a type says itself comes before what all have, each in the order of its table.
+        // The type's own attributes come before the common ones, each in table order.
         attributes.sort_by_key(|one| rank(root, one));
         for attribute in &attributes {
             match (attribute.name.as_str(), attribute.kind) {
                 ("resync", AttributeKind::Table) => {
-                    for (key, about) in [("resync.floor", "at least"), ("resync.ceiling", "at most")] {
-                        let about = format!(
-                            "A copy is brought up to date with {about} so much a second, such as `10 MiB`."
-                        );
+                    for (key, about) in [("resync.floor", "minimum"), ("resync.ceiling", "maximum")] {
+                        let about = format!("The {about} resync rate per second, such as `10 MiB`.");
                         fields.push(field(key, Input::Text, &about).on(Shelf::More));
                     }
                 }
@@ -249,38 +253,14 @@ impl Written<'_> {
                 .filter(|row| row.per_server)
                 .map(|row| format!("`{}`", row.name))
                 .collect();
-            let about = format!("Another {} on single servers: `{{ SERVER = {{ … }} }}`.", own.join(", "));
+            let about = format!("Per-server overrides of {}: `{{ SERVER = {{ … }} }}`.", own.join(", "));
             fields.push(field("per_server", Input::Any, &about).on(Shelf::More));
         }
         if !root.facts.by_table && !root.is_address() && root.name != MIRROR_DISK {
-            let own = [
-                ("recover", Input::Command),
-                ("environment_file", Input::Text),
-                ("only_configures", Input::Flag),
-                ("read_only", Input::Flag),
-            ];
-            let own = own.into_iter().filter(|(key, _)| attributes.iter().all(|one| one.name != *key));
-            let own: Vec<(&str, Input)> = own.collect();
-            let own =
-                own.into_iter().map(|(key, input)| described("A program, or a pair of scripts", key, input));
-            fields.extend(own.map(|field| field.on(Shelf::More)));
-            if attributes.iter().all(|one| one.name != "limits") {
-                for (key, input, about) in [
-                    (
-                        "limits.open_files",
-                        Input::Number,
-                        "So many files each of its processes may have open.",
-                    ),
-                    ("limits.memory", Input::Text, "So much memory all of them may use, such as `2 GiB`."),
-                    (
-                        "limits.cpu_percent",
-                        Input::Number,
-                        "So much of processors all of them may use; 100 are one.",
-                    ),
-                ] {
-                    fields.push(field(key, input, about).on(Shelf::More));
-                }
-            }
+            // Attributes of the type have their fields already.
+            let is_new =
+                |field: &Field| attributes.iter().all(|one| field.key.split('.').next() != Some(&one.name));
+            fields.extend(exec_fields().into_iter().filter(is_new));
         }
         if member {
             let others = self
@@ -295,17 +275,25 @@ impl Written<'_> {
         fields
     }
 
-    /// What all resources have in common of what follows a failure, beside what the table of types has.
+    /// The failure policy fields that are not attributes of a type.
     fn failure_fields(&self, place: Place) -> Vec<Field> {
         let last = || one(&policies::FINAL_ACTIONS);
         let mut keys = vec![
-            ("on_start_failure.retries", Input::Number, "More tries on the same server."),
-            ("on_start_failure.failovers", Input::Number, "Then so often a server may hand it on."),
-            ("on_start_failure.final", last(), "What follows when it starts nowhere."),
-            ("on_stop_failure.retries", Input::Number, "So often a stop that fails is tried again."),
-            ("on_stop_failure.final", last(), "What follows when it does not stop: it could run twice."),
+            ("on_start_failure.retries", Input::Number, "The number of retries on the same server."),
+            (
+                "on_start_failure.failovers",
+                Input::Number,
+                "The number of failovers from each server once the retries are used up.",
+            ),
+            ("on_start_failure.final", last(), "The final action if the resource starts on no server."),
+            ("on_stop_failure.retries", Input::Number, "The number of retries of a failed stop."),
+            (
+                "on_stop_failure.final",
+                last(),
+                "The final action if the resource does not stop, and so could run twice.",
+            ),
         ];
-        // The same is said by `restart_attempts`.
+        // `restart_attempts` is equivalent.
         if self.behind(place, "on_start_failure.retries").is_none() {
             keys.remove(0);
         }
@@ -371,7 +359,7 @@ impl Written<'_> {
             }
             name => {
                 let keys = look(name).map(|look| look.keys).unwrap_or_default();
-                keys.iter().map(|row| self.row_field(row)).collect()
+                keys.iter().map(|row| row_field(row, self.input(row.kind))).collect()
             }
         };
         let recovery = [
@@ -379,11 +367,22 @@ impl Written<'_> {
                 "recovery.target",
                 Input::Proposed(choices(mends)),
                 "",
-                "What is restarted, then handed on: a resource, a group, or `cluster`: every group of the server that found it.",
+                "The resource or group to restart and then fail over, or `cluster` for every group on \
+                 the server where the check failed.",
             ),
-            ("recovery.restarts", Input::Number, "`0`", "So often it is restarted on its server."),
-            ("recovery.failovers", Input::Number, "`1`", "Then so often it goes to another one."),
-            ("recovery.final", one(&policies::FINAL_ACTIONS), "`none`", "What follows then."),
+            ("recovery.restarts", Input::Number, "`0`", "The number of restarts on the same server."),
+            (
+                "recovery.failovers",
+                Input::Number,
+                "`1`",
+                "The number of failovers once the restarts are used up.",
+            ),
+            (
+                "recovery.final",
+                one(&policies::FINAL_ACTIONS),
+                "`none`",
+                "The final action once the failovers are used up.",
+            ),
         ];
         let recovery = recovery.into_iter().map(|(key, input, default, about)| Field {
             default: default.to_owned(),
@@ -403,19 +402,6 @@ impl Written<'_> {
         );
         let more = more.into_iter().map(|field| field.on(Shelf::More));
         front.into_iter().chain(own).chain(recovery).chain(more).collect()
-    }
-
-    /// A row of a monitor's table.
-    fn row_field(&self, row: &BuiltIn) -> Field {
-        let shelf = if row.required || FRONT.contains(&row.name) { Shelf::Front } else { Shelf::More };
-        Field {
-            key: row.name.to_owned(),
-            input: self.input(row.kind),
-            about: row.doc.to_owned(),
-            default: row.default.value().as_ref().map(told).unwrap_or_default(),
-            needed: row.required,
-            shelf,
-        }
     }
 
     fn input(&self, kind: AttributeKind) -> Input {
@@ -441,7 +427,7 @@ impl Written<'_> {
 }
 
 impl Field {
-    /// A parameter of an agent by itself, of which its form knows no more.
+    /// The field for an OCF agent parameter without metadata.
     #[must_use]
     pub fn told(name: &str) -> Self {
         field(&format!("parameters.{name}"), Input::Told, "")
@@ -461,13 +447,13 @@ fn field(key: &str, input: Input, about: &str) -> Field {
     Field { key, input, about, default: String::new(), needed: false, shelf: Shelf::Front }
 }
 
-/// A field with what the manual says of it.
+/// A field with its description from the manual.
 fn described(title: &str, key: &str, input: Input) -> Field {
     let Row { meaning, default, needed } = row(title, key);
     Field { default, needed, ..field(key, input, &sentence(&meaning)) }
 }
 
-/// Words of a table as a sentence.
+/// Capitalises a table cell and adds a full stop.
 fn sentence(words: &str) -> String {
     let mut letters = words.chars();
     let end = if words.is_empty() || words.ends_with(['.', ':']) { "" } else { "." };
@@ -480,48 +466,58 @@ fn of<const N: usize>(title: &str, keys: [(&str, Input); N]) -> Vec<Field> {
     keys.into_iter().map(|(key, input)| described(title, key, input)).collect()
 }
 
-fn cluster_fields() -> Vec<Field> {
-    let title = "[cluster]";
-    let mut fields = of(title, [("name", Input::Text), ("comment", Input::Text), ("detect", Input::Time)]);
-    let more = of(
-        title,
-        [
-            ("least_detect", Input::Time),
-            ("startup_wait", Input::Time),
-            ("on_hang", one(&cluster::ON_HANG)),
-            ("witness", Input::Text),
-            ("voting_file", Input::Text),
-            ("fence", Input::Text),
-            ("port", Input::Number),
-            ("heartbeat_port", Input::Number),
-        ],
-    );
-    fields.extend(more.into_iter().map(|field| field.on(Shelf::More)));
-    let times = [
-        "beat",
-        "path_late",
-        "path_lost",
-        "election_min",
-        "election_max",
-        "lease",
-        "guard_budget",
-        "clock_margin",
-        "watchdog",
-    ];
-    let times = times.map(|key| described(title, &format!("timing.{key}"), Input::Time).on(Shelf::Times));
-    fields.extend(times);
-    fields
+/// The fields of `[cluster]` and `[cluster.timing]`.
+#[must_use]
+pub fn cluster_fields() -> Vec<Field> {
+    let defaults = ClusterSettings::new("");
+    let own = cluster::KEYS.iter().map(|key| match key.name {
+        "name" => key_field("", key, &defaults).on(Shelf::Front).needed(),
+        "comment" | "detect" => key_field("", key, &defaults).on(Shelf::Front),
+        _ => key_field("", key, &defaults),
+    });
+    let timing = |key| key_field("timing.", key, &defaults.timing).on(Shelf::Times);
+    own.chain(cluster::TIMING_KEYS.iter().map(timing)).collect()
+}
+
+/// The fields that a program has beyond those of every resource.
+#[must_use]
+pub fn exec_fields() -> Vec<Field> {
+    let defaults = exec::defaults();
+    let fields = exec::KEYS.iter().flat_map(|key| match exec::attribute(key.name) {
+        Some(row) => vec![row_field(row, key.input.clone())],
+        None if key.name == "limits" => {
+            exec::LIMIT_KEYS.iter().map(|key| key_field("limits.", key, &defaults.limits)).collect()
+        }
+        None => vec![key_field("", key, &defaults)],
+    });
+    fields.collect()
+}
+
+fn key_field<T>(prefix: &str, key: &Key<T>, defaults: &T) -> Field {
+    let default =
+        if key.default.is_empty() { as_code(&key.literal(defaults)) } else { key.default.to_owned() };
+    Field { default, ..field(&format!("{prefix}{}", key.name), key.input.clone(), key.doc).on(Shelf::More) }
+}
+
+fn row_field(row: &BuiltIn, input: Input) -> Field {
+    let shelf = if row.required || FRONT.contains(&row.name) { Shelf::Front } else { Shelf::More };
+    let default = row.default.value().as_ref().map(told).unwrap_or_default();
+    Field { default, needed: row.required, ..field(row.name, input, row.doc).on(shelf) }
 }
 
 /// A default as the manual writes it.
 fn told(default: &Value) -> String {
-    match value(default).trim_matches('"') {
+    as_code(&value(default))
+}
+
+fn as_code(literal: &str) -> String {
+    match literal.trim_matches('"') {
         "" => String::new(),
         text => format!("`{text}`"),
     }
 }
 
-/// What a type adds comes first, in the order of its table; what its bases have follows.
+/// Sort key: required attributes first, then the type's own before inherited ones, each in table order.
 fn rank(root: &ResourceType, attribute: &Attribute) -> (bool, bool, usize) {
     let built_in = types::attributes()
         .position(|(of, row)| of.name == attribute.defined_by.as_str() && row.name == attribute.name);
@@ -535,8 +531,7 @@ mod tests {
     use crate::form::manual::keys;
 
     /// What has no field of its own, and how it is said instead.
-    const OTHERWISE: [(&str, &str); 6] = [
-        ("[cluster]", "timing"),
+    const OTHERWISE: [(&str, &str); 5] = [
         ("[[server]]", "addresses"),
         ("[[witness]]", "address"),
         ("[[group]]", "resource"),

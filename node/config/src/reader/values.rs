@@ -1,4 +1,4 @@
-//! The values of keys: texts, numbers, durations, words of a fixed set, lists.
+//! Typed getters for keys: strings, numbers, durations, sizes, enumerations and lists.
 
 use std::{ops::RangeInclusive, time::Duration};
 
@@ -75,7 +75,11 @@ impl Section<'_> {
             Err(error) => {
                 let problem = self
                     .reading
-                    .problem(Code::BadDuration, &value.span(), format!("{} is no duration", self.label(key)))
+                    .problem(
+                        Code::BadDuration,
+                        &value.span(),
+                        format!("{} is not a valid duration", self.label(key)),
+                    )
                     .found(describe(value.get_ref()))
                     .expected(expected)
                     .remedy(error.remedy(&text));
@@ -85,7 +89,7 @@ impl Section<'_> {
         }
     }
 
-    /// So many bytes, also where they are those of a second.
+    /// A size or a rate, in bytes.
     pub(crate) fn size(&self, key: &str) -> Option<Spanned<u64>> {
         let value = self.get(key)?;
         let expected = "a size with its unit, such as \"4 GiB\" or \"500 MB\"";
@@ -99,7 +103,7 @@ impl Section<'_> {
             Err(error) => {
                 let problem = self
                     .reading
-                    .problem(Code::BadSize, &value.span(), format!("{} is no size", self.label(key)))
+                    .problem(Code::BadSize, &value.span(), format!("{} is not a valid size", self.label(key)))
                     .found(describe(value.get_ref()))
                     .expected(expected)
                     .remedy(error.remedy(&text));
@@ -118,9 +122,9 @@ impl Section<'_> {
         let problem = self
             .reading
             .problem(Code::BadDuration, &span.span(), format!("{} is zero", self.label(key)))
-            .found("no time at all")
-            .expected("a duration above zero")
-            .remedy("give it time, or take the key out to get the default");
+            .found("zero")
+            .expected("a positive duration")
+            .remedy("set a positive duration, or remove the key to use the default");
         self.reading.add(problem);
         None
     }
@@ -211,7 +215,7 @@ impl Section<'_> {
         let known = || words.iter().map(|(known, _)| *known);
         let problem = self
             .reading
-            .problem(Code::BadValue, &word.span(), format!("{label} is none of the possible words"))
+            .problem(Code::BadValue, &word.span(), format!("{label} has an invalid value"))
             .found(format!("`{}`", word.get_ref()))
             .expected(one_of(known()))
             .remedy(did_you_mean(nearest(word.get_ref(), known()), format!("use {}", one_of(known()))));
@@ -220,7 +224,7 @@ impl Section<'_> {
     }
 }
 
-/// The very value that was meant, where only its quotes are wrong.
+/// A remedy with the corrected value, if only its quoting is wrong.
 fn instead(value: &DeValue<'_>, expected: &str) -> Option<String> {
     let text = match value {
         DeValue::String(text) => text.trim().to_owned(),

@@ -1,13 +1,11 @@
-//! `start_dependencies` and `stop_dependencies`: one line in the words of the reference, or a list
-//! of tables.
+//! `start_dependencies` and `stop_dependencies`: one line in Oracle Clusterware's syntax, or a list of tables.
 //!
 //! ```toml
 //! start_dependencies = "hard(db, global:vip) pullup:always(db)"
 //! start_dependencies = [{ hard = "db" }, { hard = "vip", global = true }, { pullup = "db", always = true }]
 //! ```
 //!
-//! `type:NAME` instead of a name stands for every resource of that type. A modifier that is absent
-//! is `false`.
+//! `type:NAME` in place of a name means every resource of that type. Modifiers default to `false`.
 
 use tasuki_core::config::{
     Named, StartDependency, StartKind, StopDependency,
@@ -77,7 +75,7 @@ pub(crate) fn stop(section: &Section<'_>) -> Vec<Placed<StopDependency>> {
     in_order(found, normalise_stop)
 }
 
-/// Adds what resources ask of others without being told to. It stands where they name it.
+/// Adds the implicit dependencies of resources, each with the span of the key that implies it.
 pub(crate) fn bring<'a>(
     start: &mut Vec<Placed<StartDependency>>,
     stop: &mut Vec<Placed<StopDependency>>,
@@ -93,7 +91,7 @@ pub(crate) fn bring<'a>(
     *stop = in_order(std::mem::take(stop), normalise_stop);
 }
 
-/// The normal order, in which they are also written, each with its place.
+/// Sorts dependencies into their normal order, and keeps their spans.
 fn in_order<T: Clone + PartialEq>(found: Vec<Placed<T>>, normalise: fn(&mut Vec<T>)) -> Vec<Placed<T>> {
     let mut values: Vec<T> = found.iter().map(|(value, _)| value.clone()).collect();
     normalise(&mut values);
@@ -133,8 +131,7 @@ fn from_line<T>(
     }
 }
 
-/// The place of a part of a text in the file. With escapes in the text it cannot be told: then the
-/// whole text is meant.
+/// The span of a part of a string; of the whole string if it contains escapes.
 fn within(section: &Section<'_>, text: &Spanned<String>, part: &Span) -> Span {
     let whole = text.span();
     let start = whole.start + 1;
@@ -173,7 +170,7 @@ fn entries<T>(
     found
 }
 
-/// The one kind of an entry, with the name that it has.
+/// The kind of a dependency entry, and its target.
 fn kind(
     entry: &Section<'_>,
     kinds: &'static [(&'static str, &'static [&'static str])],
@@ -185,13 +182,17 @@ fn kind(
         let near = found.iter().find_map(|word| crate::spell::nearest(word, words()));
         let problem = entry
             .reading
-            .problem(Code::BadDependency, &entry.span, format!("{} has not one kind", entry.what))
+            .problem(
+                Code::BadDependency,
+                &entry.span,
+                format!("{} must have exactly one dependency kind", entry.what),
+            )
             .found(if found.is_empty() {
                 "nothing".to_owned()
             } else {
                 one_of(found.iter().map(String::as_str)).replace(" or ", " and ")
             })
-            .expected(format!("{}, and one only", one_of(words())))
+            .expected(format!("exactly one of {}", one_of(words())))
             .remedy(crate::spell::did_you_mean(
                 near.filter(|_| given.is_empty()),
                 "write an entry for each dependency: { hard = \"db\" }, { pullup = \"db\" }",
@@ -201,8 +202,8 @@ fn kind(
     };
     for (other, modifiers) in kinds.iter().filter(|(other, _)| other != kind) {
         for modifier in modifiers.iter().filter(|modifier| !own.contains(modifier)) {
-            let message = format!("`{modifier}` is no modifier of `{kind}`");
-            let remedy = format!("take it out; `{other}` has it");
+            let message = format!("`{modifier}` is not a modifier of `{kind}`");
+            let remedy = format!("remove it; it applies to `{other}`");
             entry.refuse(modifier, message, &one_of(own.iter().copied()), &remedy);
         }
     }
@@ -211,10 +212,10 @@ fn kind(
     if word.is_empty() || word == "type:" || word.contains([' ', ',', '(', ')']) {
         let problem = entry
             .reading
-            .problem(Code::BadDependency, &name.span(), format!("{} names nothing", entry.label(kind)))
+            .problem(Code::BadDependency, &name.span(), format!("{} is empty or invalid", entry.label(kind)))
             .found(format!("{word:?}"))
             .expected("the name of one resource, or `type:` and the name of a type")
-            .remedy("name one resource; write an entry for each of several");
+            .remedy("name one resource in each entry");
         entry.reading.add(problem);
         return None;
     }

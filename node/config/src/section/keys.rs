@@ -1,4 +1,4 @@
-//! Keys that resources of several types have, or that belong to no type.
+//! Readers for keys that several resource types share.
 
 use std::{
     path::{Path, PathBuf},
@@ -10,10 +10,9 @@ use toml::Spanned;
 
 use crate::{draft::Name, problem::Code, reader::Section, section::resource_type::within_bounds};
 
-/// What follows a failed start, what comes before it in its group, and whether it only reads or configures.
+/// Resource keys that are not attributes of a type, and whose names user types may not take.
 const EXTRA: [&str; 4] = ["on_start_failure", "depends_on", "read_only", "only_configures"];
 
-/// Whether a key is one of every resource.
 pub(crate) fn is_extra(key: &str) -> bool {
     EXTRA.contains(&key)
 }
@@ -34,15 +33,15 @@ pub(crate) fn path(section: &Section<'_>, key: &str) -> Option<Spanned<PathBuf>>
     }
     let problem = section
         .reading
-        .problem(Code::BadValue, &text.span(), format!("{} is no whole path", section.label(key)))
+        .problem(Code::BadValue, &text.span(), format!("{} is not an absolute path", section.label(key)))
         .found(format!("{:?}", text.get_ref()))
         .expected("a path that begins with `/`")
-        .remedy("write the path from the root on");
+        .remedy("use an absolute path");
     section.reading.add(problem);
     None
 }
 
-/// Where something is mounted: nowhere that would hide the system's own.
+/// A mount point that hides no system directory.
 pub(crate) fn mount(section: &Section<'_>) -> Option<Spanned<PathBuf>> {
     let place = path(section, "mount")?;
     let system = ["/dev", "/proc", "/sys", "/run", "/usr", "/etc", "/boot", "/bin", "/sbin", "/lib"];
@@ -51,10 +50,14 @@ pub(crate) fn mount(section: &Section<'_>) -> Option<Spanned<PathBuf>> {
     }
     let problem = section
         .reading
-        .problem(Code::BadValue, &place.span(), format!("{} hides the system's own", section.label("mount")))
+        .problem(
+            Code::BadValue,
+            &place.span(),
+            format!("{} would hide a system directory", section.label("mount")),
+        )
         .found(format!("`{}`", place.get_ref().display()))
-        .expected("a folder for this disk alone")
-        .remedy("make a folder for it, such as \"/srv\"");
+        .expected("a dedicated mount point")
+        .remedy("use a dedicated directory, such as \"/srv\"");
     section.reading.add(problem);
     None
 }
@@ -68,10 +71,10 @@ pub(crate) fn mount_options(section: &Section<'_>) -> Vec<String> {
     if let Some(option) = options.iter().find(bad) {
         let problem = section
             .reading
-            .problem(Code::BadValue, &option.span(), "this is no single mount option")
+            .problem(Code::BadValue, &option.span(), "invalid mount option")
             .found(format!("{:?}", option.get_ref()))
             .expected(expected)
-            .remedy("write each option as a word of its own");
+            .remedy("write each option as a separate list entry");
         section.reading.add(problem);
         return Vec::new();
     }

@@ -1,13 +1,13 @@
-//! `[[witness]]`: a member that runs no groups, and the short form `witness` of `[cluster]`.
+//! `[[witness]]`: a member that runs no groups and only takes part in quorum (a quorum device).
 //!
 //! | key | meaning | default |
 //! |---|---|---|
-//! | `name` | its name among the servers | needed |
-//! | `comment` | for people | empty |
-//! | `address`, `addresses` | where it answers; need not be on a network of the cluster | needed |
-//! | `port` | TCP port of its service, and UDP port of its heartbeats | 29004 |
-//! | `kind` | `voter`: votes in Raft; `register`: keeps the tie-break record of two servers | by the number of servers |
-//! | `domain` | what it may be lost together with | its own |
+//! | `name` | A name that no server has | required |
+//! | `comment` | Free text | empty |
+//! | `address`, `addresses` | The witness's addresses, which need not be in a network of the cluster | required |
+//! | `port` | The TCP port of its service and the UDP port of its heartbeats | 29004 |
+//! | `kind` | `voter`: votes in Raft; `register`: stores the tie-break record of two servers | depends on the number of servers |
+//! | `domain` | The failure domain | its own |
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -21,11 +21,9 @@ use crate::{
     reader::Section,
 };
 
-/// Where a witness answers when its port is not given.
 pub(crate) const DEFAULT_WITNESS_PORT: u16 = 29004;
-/// How the witness of the short form is called.
+/// The name of the witness that `witness` of `[cluster]` defines.
 pub(crate) const SHORT_NAME: &str = "witness";
-/// The words of `kind`.
 pub(crate) const WITNESS_KINDS: [(&str, WitnessKind); 2] =
     [("voter", WitnessKind::Voter), ("register", WitnessKind::Register)];
 
@@ -47,7 +45,7 @@ pub(crate) fn read(section: Section<'_>) -> WitnessDraft {
     draft
 }
 
-/// `address = "…"` or `addresses = ["…", …]`; and whether all of them could be read.
+/// Reads `address` or `addresses`; the flag tells whether all were valid.
 fn addresses(section: &Section<'_>) -> (Vec<Spanned<IpAddr>>, bool) {
     let key = if section.writes("addresses") { "addresses" } else { "address" };
     let other = section.get(if key == "address" { "addresses" } else { "address" });
@@ -67,7 +65,7 @@ fn addresses(section: &Section<'_>) -> (Vec<Spanned<IpAddr>>, bool) {
             )
             .found("both keys")
             .expected("one of them")
-            .remedy("put every address into `addresses`, and take `address` out");
+            .remedy("list all addresses in `addresses`, and remove `address`");
         section.reading.add(problem);
     }
     if texts.is_empty() {
@@ -107,12 +105,12 @@ pub(crate) fn short(section: &Section<'_>) -> Option<WitnessDraft> {
     let (address, port) = match place.parse::<SocketAddr>() {
         Ok(place) if place.port() > 0 => (Some(Spanned::new(text.span(), place.ip())), place.port()),
         _ => {
-            // Without a port: whatever is wrong is wrong with the address.
+            // Without a port, any error is in the address.
             let bare = place.rsplit_once(':').filter(|(host, _)| !host.contains(':')).map(|(host, _)| host);
             let remedy = match (bare, parse_address(place)) {
                 (_, Ok(address)) => return Some(draft(Some(Spanned::new(text.span(), address)), span)),
                 (Some(host), Err(_)) if parse_address(host).is_ok() => {
-                    "give it a port from 1 to 65535, such as \":29004\", behind the address".to_owned()
+                    "append a port from 1 to 65535 to the address, such as \":29004\"".to_owned()
                 }
                 (Some(host), Err(other)) => parse_address(host).err().unwrap_or(other),
                 (None, Err(remedy)) => remedy,

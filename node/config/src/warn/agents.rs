@@ -1,4 +1,4 @@
-//! Agents that stop their resources, and the time that a guard has for that.
+//! Warns if OCF agents may need longer to stop than the guard's budget.
 
 use std::time::Duration;
 
@@ -15,15 +15,15 @@ use crate::{
     units::format_duration,
 };
 
-/// An agent that ends a server or a mount looks once a second whether that has ended.
+/// An agent that stops a daemon or a mount typically polls once a second.
 const A_STOP_TAKES: Duration = Duration::from_secs(1);
 
-/// What is not stopped within `guard_budget` is left to the watchdog, which takes the whole machine.
+/// If a resource has not stopped within `guard_budget`, the watchdog resets the machine.
 pub(super) fn slow_stops(reading: &Reading, draft: &Draft) -> Option<Problem> {
     let cluster = draft.cluster.as_ref()?;
     let budget = match cluster.timing.as_ref()? {
         Timing { automatic: true, .. } => {
-            Timing::from_detect(cluster.least_detect.unwrap_or(knob::LEAST)).guard_budget
+            Timing::from_detect(cluster.settings.least_detect.unwrap_or(knob::LEAST)).guard_budget
         }
         set => set.guard_budget,
     };
@@ -45,17 +45,17 @@ pub(super) fn slow_stops(reading: &Reading, draft: &Draft) -> Option<Problem> {
     let names: Vec<&str> = slow.iter().map(|(name, _)| name.get_ref().as_str()).collect();
     let budget = format_duration(budget);
     let message = format!(
-        "a server that is cut off has {budget} to stop {}, and an agent takes longer: its watchdog would reset the \
-         machine",
+        "an isolated server has {budget} to stop {}, but an OCF agent takes longer: the watchdog \
+         would reset the machine",
         names.join(", ")
     );
     Some(
         reading
             .problem(Code::SlowAgent, &place.span(), message)
             .found(format!("guard_budget = \"{budget}\""))
-            .expected("as long as the agents' `stop` takes: a second, or more")
+            .expected("enough time for the agents' `stop`: a second or more")
             .remedy(
-                "set timing = { guard_budget = \"5s\" } in [cluster]; a takeover then waits so much longer",
+                "set timing = { guard_budget = \"5s\" } in [cluster]; this delays every failover by as much",
             ),
     )
 }

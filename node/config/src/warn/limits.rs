@@ -1,4 +1,4 @@
-//! Limits of programs that this machine cannot hold them to.
+//! Warns of resource limits that this machine cannot enforce.
 
 use tasuki_core::config::ClusterConfig;
 
@@ -7,7 +7,7 @@ use crate::{
     scripts::programs,
 };
 
-/// Programs that run without their limits on a machine that lacks these `controllers` of control groups.
+/// Warns of programs whose limits need the cgroup controllers in `lacks`.
 #[must_use]
 pub fn limits_warning(config: &ClusterConfig, lacks: &[&str]) -> Option<Problem> {
     let limited = programs(config).filter(|(_, exec)| {
@@ -18,12 +18,14 @@ pub fn limits_warning(config: &ClusterConfig, lacks: &[&str]) -> Option<Problem>
     if names.is_empty() {
         return None;
     }
-    let message =
-        format!("this machine cannot hold {} to its limits: it would run without", names.join(", "));
+    let message = format!(
+        "this machine cannot enforce the limits of {}, which would run without them",
+        names.join(", ")
+    );
     Some(
         Problem::nowhere(Code::CannotLimit, "", message)
-            .found(format!("control groups (version 2) without the controller {}", lacks.join(" and ")))
+            .found(format!("cgroup v2 without the controller {}", lacks.join(" and ")))
             .expected("the unified hierarchy, with the controllers `memory` and `cpu`")
-            .remedy("boot with systemd.unified_cgroup_hierarchy=1, or take `limits` out"),
+            .remedy("boot with systemd.unified_cgroup_hierarchy=1, or remove `limits`"),
     )
 }
