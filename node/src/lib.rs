@@ -20,6 +20,7 @@ pub mod app;
 pub mod backups;
 pub mod cli;
 pub mod client;
+pub mod config_builder;
 pub mod edge;
 pub mod identity;
 pub mod lab;

@@ -13,7 +13,7 @@ use tasuki::{
         self,
         args::{CommandLine, Word},
     },
-    lab, stand_in, wiring,
+    config_builder, lab, stand_in, wiring, witness,
 };
 use tasuki_looks::HELPER_COMMAND;
 use tasuki_system::{
@@ -40,7 +40,7 @@ fn main() -> ExitCode {
     }
     let CommandLine { options, word } = CommandLine::parse_from(words());
     match word {
-        Word::Noun(noun) => cli::run(options, noun),
+        Word::Noun(noun) => cli::run(options, noun, config_builder::run),
         Word::Guard(arguments) => cli::guard::run(&options, &arguments),
         Word::Node(arguments) => {
             let _until_all_is_written = log_to_stderr();
@@ -50,7 +50,7 @@ fn main() -> ExitCode {
         Word::Lab(arguments) => lab::run(&options, arguments),
         Word::Witness(arguments) => {
             let _until_all_is_written = arguments.verb.is_none().then(log_to_stderr);
-            cli::witness::run(&options, arguments)
+            cli::witness::run(&options, arguments, witness::run)
         }
     }
 }

@@ -13,6 +13,7 @@ use tasuki_core::{
         keys::{Next, Stage},
     },
 };
+use tasuki_system::printed::chain;
 use tokio::{
     sync::watch,
     time::{Instant, sleep, timeout, timeout_at},
@@ -21,7 +22,6 @@ use tokio::{
 use crate::{
     app::{AppError, certified::Certificates, keys::Collected, wall_now},
     client::Client,
-    edge::grpc::serve::chain,
     identity::{Identity, NextKey, explain_tls},
 };
 

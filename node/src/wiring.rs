@@ -27,6 +27,7 @@ use tokio::{net::TcpListener, runtime::Handle, time::timeout};
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 
+pub use crate::app::replay::journal_of;
 use crate::{
     app::{App, bootstrap::Bootstrap, clocks::following, wall_now, web::Door},
     backups,
@@ -384,12 +385,6 @@ fn refuse_witness(config: &ClusterConfig, identity: &Identity) -> Result<(), Wit
     }
     let (name, cluster) = (identity.server().to_string(), identity.cluster().to_owned());
     Err(WitnessError::OtherRole { name, cluster, server: false })
-}
-
-/// The directory of the decision journal, which `tasuki replay --offline` also reads.
-#[must_use]
-pub fn journal_of(data: &Path) -> PathBuf {
-    data.join("journal")
 }
 
 fn load_bootstrap(data: &Path) -> Result<Bootstrap, NodeError> {

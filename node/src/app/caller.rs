@@ -3,6 +3,7 @@
 use tasuki_core::ids::ServerName;
 
 use super::AppError;
+use crate::identity;
 
 /// Each role includes the permissions of those before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -72,6 +73,19 @@ impl Caller {
         Err(AppError::PermissionDenied { who: self.name.clone(), has: self.role, needs: least })
     }
 }
+
+impl From<identity::Role> for Role {
+    fn from(role: identity::Role) -> Self {
+        match role {
+            identity::Role::Viewer => Self::Viewer,
+            identity::Role::Operator => Self::Operator,
+            identity::Role::Admin => Self::Admin,
+        }
+    }
+}
+
+/// Appended to a certificate's name if that equals a local administrator's.
+pub const BY_CERTIFICATE: &str = ", by certificate";
 
 #[cfg(test)]
 mod tests {

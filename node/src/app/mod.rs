@@ -24,6 +24,7 @@ pub mod events;
 pub mod explain;
 pub mod fences;
 pub mod groups;
+mod grpc_status;
 pub mod health;
 pub mod history;
 pub mod intentions;
@@ -33,6 +34,7 @@ pub mod membership;
 pub mod mirrors;
 pub mod monitors;
 pub mod notes;
+pub mod ocf_parameters;
 pub mod old;
 mod passwords;
 pub mod plan;
@@ -63,10 +65,11 @@ use tasuki_core::{
     time::WallTime,
     wall_clock::Standing,
 };
+pub use tasuki_system::clock::wall_now;
 use tokio::sync::{Semaphore, watch};
 
 pub use self::{
-    caller::{Caller, Role},
+    caller::{BY_CERTIFICATE, Caller, Role},
     error::{AppError, Kind},
     ports::{Authority, Fleet, Node},
 };
@@ -238,13 +241,6 @@ impl App {
         let _behind = tokio::time::timeout(OWN_WRITE, applied).await;
         Ok(accepted)
     }
-}
-
-/// The wall-clock time, for display and for the expiry of tokens.
-#[must_use]
-pub fn wall_now() -> WallTime {
-    let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
-    WallTime(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }
 
 /// The wall-clock time after `span`.

@@ -173,3 +173,9 @@ pub(super) async fn beside<T: Send + 'static>(
         .await
         .map_err(|error| AppError::Failed(format!("reading the journal: {error}")))?
 }
+
+/// The directory of the decision journal, which `tasuki replay --offline` also reads.
+#[must_use]
+pub fn journal_of(data: &Path) -> PathBuf {
+    data.join("journal")
+}

@@ -134,6 +134,9 @@ impl App {
     }
 }
 
+/// The environment variable, set in `/etc/default/tasuki` for example.
+pub const VARIABLE: &str = "TASUKI_WEB";
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]

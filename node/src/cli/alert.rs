@@ -8,8 +8,9 @@ use tasuki_core::registry::alerts::{ALERTS_LIMIT, Alert, Severity};
 use super::{
     Context,
     cluster::accepted_as,
-    history::{Since, since},
+    history::Since,
     output::{Cell, Style, table},
+    render::spans::since,
 };
 use crate::app::{
     AppError,

@@ -5,6 +5,8 @@ use std::{path::PathBuf, time::Duration};
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 
+use super::render::spans::span;
+
 mod programs;
 
 pub use self::programs::{
@@ -275,25 +277,6 @@ pub(super) fn attribute(text: &str) -> Result<(String, String), String> {
     }
 }
 
-/// Parses a positive duration with its unit.
-pub(crate) fn span(text: &str) -> Result<Duration, String> {
-    let expected =
-        || format!("{text:?} is not a duration; write a number and a unit: 500ms, 30s, 5m, 2h, 1d");
-    let unit_at = text.find(|c: char| !c.is_ascii_digit()).ok_or_else(expected)?;
-    let (number, unit) = text.split_at(unit_at);
-    let number: u64 = number.parse().map_err(|_| expected())?;
-    let unit_ms: u64 = match unit {
-        "ms" => 1,
-        "s" => 1000,
-        "m" | "min" => 60_000,
-        "h" => 3_600_000,
-        "d" => 86_400_000,
-        _ => return Err(expected()),
-    };
-    let ms = number.checked_mul(unit_ms).filter(|ms| *ms > 0).ok_or_else(expected)?;
-    Ok(Duration::from_millis(ms))
-}
-
 #[cfg(test)]
 mod tests {
     use clap::CommandFactory as _;
@@ -324,15 +307,6 @@ mod tests {
         let of_all: Vec<&clap::Arg> = command.get_arguments().filter(|it| it.is_global_set()).collect();
         assert!(of_all.len() >= 5, "{of_all:?}");
         look(&command, &of_all, "tasuki");
-    }
-
-    #[test]
-    fn spans_need_a_unit() {
-        assert_eq!(span("90s"), Ok(Duration::from_secs(90)));
-        assert_eq!(span("2h"), Ok(Duration::from_secs(7200)));
-        for wrong in ["", "90", "s", "0s", "-1s", "1.5h", "9999999999999999999d", "1w"] {
-            assert!(span(wrong).is_err(), "{wrong}");
-        }
     }
 
     #[test]

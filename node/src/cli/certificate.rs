@@ -13,9 +13,9 @@ use tasuki_core::{ids::Fingerprint, time::WallTime};
 
 use super::{
     Context,
-    args::span,
     cluster::accepted_as,
     output::{Cell, table},
+    render::spans::span,
 };
 use crate::{
     app::{

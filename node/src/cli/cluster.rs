@@ -20,11 +20,11 @@ use tasuki_storage::votes::{Examined, Overwrite, Owner, create, examine};
 
 use super::{
     Context,
-    args::{Waiting, span},
+    args::Waiting,
     certificate::{self, CertificateArgs},
     leaving::{Before, Who},
     recover::{self, RecoverArgs},
-    render,
+    render::{self, spans::span},
 };
 use crate::{
     app::{AppError, bootstrap::Bootstrap, clusters::IssuedToken, error::Kind, votes::VoteError, wall_now},

@@ -12,12 +12,7 @@ use clap::{Args, Subcommand};
 use serde::Serialize;
 use tasuki_core::ids::ServerName;
 
-use super::{
-    Context,
-    history::{Since, since},
-    mirror::tables::bytes,
-    wait::ProgressLine,
-};
+use super::{Context, history::Since, mirror::tables::bytes, render::spans::since, wait::ProgressLine};
 use crate::{
     app::{
         AppError,

@@ -16,14 +16,11 @@ use super::{
     output::{Cell, Style, problems_text, table},
     versions, wait,
 };
-use crate::{
-    app::{
-        AppError,
-        config::{Push, PushResult, problem},
-        consequences::Consequence,
-        error::{Exit, Problem},
-    },
-    edge::web::builder::alone::Alone,
+use crate::app::{
+    AppError,
+    config::{Push, PushResult, problem},
+    consequences::Consequence,
+    error::{Exit, Problem},
 };
 
 /// `tasuki config …`
@@ -79,7 +76,7 @@ pub enum ConfigVerb {
 pub(super) async fn perform(context: &Context, verb: ConfigVerb) -> Result<(), AppError> {
     match verb {
         ConfigVerb::Check { file, no_scripts } => check(context, &file, no_scripts),
-        ConfigVerb::Build { file, port } => build(context, &file, port).await,
+        ConfigVerb::Build { file, port } => (context.builder)(context.out, file, port).await,
         ConfigVerb::Push { file, dry_run, yes } => push(context, &file, dry_run, yes).await,
         ConfigVerb::Diff { from, to } => versions::diff(context, from, to).await,
         ConfigVerb::Rollback { revision, yes } => versions::rollback(context, revision, yes).await,
@@ -152,18 +149,6 @@ fn check(context: &Context, file: &Path, no_scripts: bool) -> Result<(), AppErro
         ));
         text
     })
-}
-
-async fn build(context: &Context, file: &Path, port: u16) -> Result<(), AppError> {
-    let alone = Alone::new(file)?;
-    let (listener, link) = alone.listen(port).await?;
-    let file = alone.file().display();
-    context
-        .out
-        .say(&format!("Editing {file}. Open this link in a browser on this machine; press Ctrl+C to quit."));
-    context.out.show(&json!({ "link": link, "file": alone.file() }), |_| link.clone())?;
-    alone.serve(listener).await;
-    Ok(())
 }
 
 async fn push(context: &Context, file: &Path, dry_run: bool, yes: bool) -> Result<(), AppError> {

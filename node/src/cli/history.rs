@@ -1,23 +1,17 @@
 //! `tasuki history [NAME]`
 
-use std::{
-    io::{self, IsTerminal as _},
-    time::Duration,
-};
+use std::io::{self, IsTerminal as _};
 
 use clap::Args;
 use serde::{Deserialize as _, Serialize, Serializer, ser::Error as _};
 use serde_json::Value;
-use tasuki_core::{
-    registry::{Change, Key, state::HISTORY_LIMIT},
-    time::WallTime,
-};
+use tasuki_core::registry::{Change, Key, state::HISTORY_LIMIT};
 
+pub use super::render::spans::Since;
 use super::{
     Context,
-    args::span,
     output::{Cell, Style, table},
-    render::words,
+    render::{spans::since, words},
 };
 use crate::app::{AppError, registry::HISTORY_SHOWN, wall_now};
 
@@ -32,95 +26,6 @@ pub struct HistoryArgs {
     /// Only changes since WHEN: a duration before now, like 12h, or a time, like "2026-11-22 23:00" (UTC)
     #[arg(long, value_name = "WHEN", value_parser = since)]
     since: Option<Since>,
-}
-
-/// The value of `--since`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Since {
-    /// A duration before now.
-    Ago(Duration),
-    /// A prefix of a timestamp in its printed form.
-    At(String),
-}
-
-impl Since {
-    /// The time that this stands for; `now` if it lies in the future.
-    pub(crate) fn begins(&self, now: WallTime) -> WallTime {
-        match self {
-            Self::Ago(span) => {
-                WallTime(now.0.saturating_sub(u64::try_from(span.as_millis()).unwrap_or(u64::MAX)))
-            }
-            Self::At(time) => {
-                // Binary search: printed timestamps sort chronologically.
-                let (mut before, mut from) = (0, now.0);
-                while before < from {
-                    let middle = before.midpoint(from);
-                    match WallTime(middle).to_string() >= *time {
-                        true => from = middle,
-                        false => before = middle + 1,
-                    }
-                }
-                WallTime(from)
-            }
-        }
-    }
-
-    fn covers(&self, at: WallTime, now: WallTime) -> bool {
-        match self {
-            Self::Ago(span) => u128::from(now.0.saturating_sub(at.0)) <= span.as_millis(),
-            Self::At(time) => at.to_string() >= *time,
-        }
-    }
-}
-
-/// The printed form of a timestamp.
-const FORM: &str = "0000-00-00T00:00:00.000Z";
-/// Length of the prefix that the web manager shows.
-const SHOWN: usize = "0000-00-00T00:00:00".len();
-
-/// Whether `text` matches `form`, in which `0` stands for any digit.
-fn is_like(text: &str, form: &str) -> bool {
-    let fits = |(found, wanted): (char, char)| found == wanted || (wanted == '0' && found.is_ascii_digit());
-    text.len() == form.len() && text.chars().zip(form.chars()).all(fits)
-}
-
-/// Converts a time with a UTC offset, as the web manager shows it, to UTC. Other text is returned unchanged.
-fn in_utc(text: String) -> String {
-    let moved = || {
-        let (time, distance) =
-            text.split_at_checked(SHOWN).filter(|(time, _)| is_like(time, &FORM[..SHOWN]))?;
-        let distance = distance.trim_start();
-        if distance == "Z" {
-            return Some(time.to_owned());
-        }
-        let is_ahead = is_like(distance, "+00:00");
-        if !is_ahead && !is_like(distance, "-00:00") {
-            return None;
-        }
-        let number = |part: &str| part.parse::<u64>().ok();
-        let minutes = |hours: &str, minutes: &str| Some(number(hours)? * 60 + number(minutes)?);
-        let day = WallTime::of_date(number(&time[..4])?, number(&time[5..7])?, number(&time[8..10])?);
-        let at = day.0 + minutes(&time[11..13], &time[14..16])? * 60_000 + number(&time[17..])? * 1000;
-        let distance = minutes(&distance[1..3], &distance[4..])? * 60_000;
-        let at = if is_ahead { at.saturating_sub(distance) } else { at + distance };
-        Some(WallTime(at).to_string()[..SHOWN].to_owned())
-    };
-    moved().unwrap_or(text)
-}
-
-/// Parses a duration, or a timestamp prefix that includes at least the date.
-pub(crate) fn since(text: &str) -> Result<Since, String> {
-    if let Ok(span) = span(text) {
-        return Ok(Since::Ago(span));
-    }
-    let time = in_utc(text.trim().replacen(' ', "T", 1));
-    if ["0000-00-00".len(), "0000-00-00T00:00".len(), SHOWN, FORM.len()]
-        .into_iter()
-        .any(|some| is_like(&time, &FORM[..some]))
-    {
-        return Ok(Since::At(time));
-    }
-    Err(format!("{text:?} is neither a duration, like 12h, nor a time, like \"2026-11-22 23:00\""))
 }
 
 pub(super) async fn perform(context: &Context, arguments: HistoryArgs) -> Result<(), AppError> {
@@ -219,43 +124,5 @@ mod tests {
         let paths = now[0].as_object_mut().and_then(|change| change.remove("paths"));
         assert_eq!(paths, Some(serde_json::json!(["groups/web/target", "cluster/settings"])));
         assert_eq!(now[0], before, "all else stays");
-    }
-
-    #[test]
-    fn a_time_may_be_written_as_far_as_one_cares() {
-        assert_eq!(since("12h"), Ok(Since::Ago(Duration::from_secs(12 * 3600))));
-        for right in ["2026-11-22", "2026-11-22 23:00", "2026-11-22T23:00:01", "2026-11-22T23:00:01.004Z"] {
-            assert!(since(right).is_ok(), "{right}");
-        }
-        for wrong in ["", "12", "yesterday", "23:00", "2026-11", "2026-11-22 23", "22.11.2026"] {
-            assert!(since(wrong).is_err(), "{wrong}");
-        }
-    }
-
-    #[test]
-    fn a_time_may_be_copied_from_a_page_whatever_zone_that_shows_it_in() {
-        for shown in ["2026-12-31 20:30:01Z", "2027-01-01 05:30:01 +09:00", "2026-12-31 17:00:01 -03:30"] {
-            assert_eq!(since(shown), Ok(Since::At("2026-12-31T20:30:01".to_owned())), "{shown}");
-        }
-        for wrong in [
-            "2026-12-31 20:30:01 +9",
-            "2026-12-31 20:30 +09:00",
-            "2026-12-31 20:30:01 JST",
-            "2026-12-31 20:30:0é+09:00",
-        ] {
-            assert!(since(wrong).is_err(), "{wrong}");
-        }
-    }
-
-    #[test]
-    fn what_is_older_is_left_out() {
-        let (now, hour) = (WallTime(1_795_309_323_004), 3_600_000);
-        assert!(Since::Ago(Duration::from_secs(3600)).covers(WallTime(now.0 - hour), now));
-        assert!(!Since::Ago(Duration::from_secs(3599)).covers(WallTime(now.0 - hour), now));
-        let noon = Since::At("2026-11-22T01:00".to_owned());
-        assert_eq!(noon.begins(now).to_string(), "2026-11-22T01:00:00.000Z");
-        assert_eq!(Since::At("2027".to_owned()).begins(now), now);
-        assert_eq!(Since::Ago(Duration::from_secs(3600)).begins(now), WallTime(now.0 - hour));
-        assert!(noon.covers(now, now) && !noon.covers(WallTime(now.0 - hour), now), "{now}");
     }
 }

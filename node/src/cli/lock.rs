@@ -13,8 +13,8 @@ use tokio::{
 
 use super::{
     Context,
-    args::span,
     output::{Cell, Style, table},
+    render::spans::span,
     wait::interrupted,
 };
 use crate::{

@@ -54,9 +54,12 @@ pub mod witness;
 
 use std::{
     io::{BufRead as _, IsTerminal as _},
+    path::PathBuf,
     process::ExitCode,
     sync::{Arc, atomic::Ordering},
 };
+
+use futures::future::LocalBoxFuture;
 
 use self::{
     args::{Noun, Options},
@@ -67,8 +70,12 @@ use crate::{
     client::{Asides, Client, Place},
 };
 
+/// Runs `tasuki config build`. The program supplies it, because the command line does not depend on the web manager.
+pub type ConfigBuilder = fn(Output, PathBuf, u16) -> LocalBoxFuture<'static, Result<(), AppError>>;
+
 /// State that all commands share.
 struct Context {
+    builder: ConfigBuilder,
     options: Options,
     out: Output,
     /// Flags that responses have set in their metadata.
@@ -112,9 +119,9 @@ impl Context {
 
 /// Runs a command and returns the exit code.
 #[must_use]
-pub fn run(options: Options, noun: Noun) -> ExitCode {
+pub fn run(options: Options, noun: Noun, builder: ConfigBuilder) -> ExitCode {
     let out = Output::new(options.json, options.color);
-    let context = Context { options, out, asides: Arc::default() };
+    let context = Context { builder, options, out, asides: Arc::default() };
     // One thread is enough: a command waits for one thing at a time.
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,

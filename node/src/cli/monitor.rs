@@ -5,7 +5,11 @@ use std::time::Duration;
 use clap::Subcommand;
 use tasuki_core::ids::{MonitorName, ServerName};
 
-use super::{Context, args::span, cluster::accepted_as, render};
+use super::{
+    Context,
+    cluster::accepted_as,
+    render::{self, spans::span},
+};
 use crate::app::AppError;
 
 /// `tasuki monitor …`

@@ -58,7 +58,12 @@ pub(super) async fn perform(context: &Context, words: &[String]) {
         identity: typed.identity.map(PathBuf::from).or_else(|| given.identity.clone()),
         ..given.clone()
     };
-    let asking = Context { out: Output::new(options.json, options.color), options, asides: Arc::default() };
+    let asking = Context {
+        out: Output::new(options.json, options.color),
+        options,
+        asides: Arc::default(),
+        ..*context
+    };
     if let Ok(Ok(names)) = tokio::time::timeout(PATIENCE, names(&asking, kind)).await {
         for name in names.iter().filter(|name| name.starts_with(&typed.begun) && is_plain(name)) {
             println!("{name}");

@@ -15,10 +15,12 @@ use tasuki_core::{
     placement::forecast::{Interruption, Picture},
 };
 
+pub use super::render::forecast::happens;
 use super::{
     Context,
     config::load,
     output::{Cell, Style, table},
+    render::forecast::time,
 };
 use crate::app::{
     AppError,
@@ -178,10 +180,6 @@ fn read(file: &Path) -> Result<Picture, AppError> {
     plan::read_picture(&text, &name)
 }
 
-fn time(ms: u64) -> String {
-    if ms < 10_000 { format!("{ms}ms") } else { format!("{}.{}s", ms / 1000, ms % 1000 / 100) }
-}
-
 /// Renders the steps, then the downtime that clients would see.
 #[must_use]
 pub fn steps(plan: &Plan, color: bool) -> String {
@@ -267,23 +265,4 @@ pub fn matrix(rows: &[MatrixRow], color: bool) -> String {
         })
         .collect();
     table(&["FAILURE", "DOWN", "ISOLATED", "EFFECT"], &lines, color)
-}
-
-/// Summarises the effect of a failure.
-#[must_use]
-pub fn happens(row: &MatrixRow) -> String {
-    let moves = row.interruptions.iter().filter_map(|one| {
-        let at_least = if one.unknown.is_empty() { "" } else { "over " };
-        let (to, ms) = (one.to.as_ref()?, one.total_ms()?);
-        Some(format!("{} to {to} ({at_least}{})", one.group, time(ms)))
-    });
-    let moves: Vec<String> = moves.collect();
-    match (row.cut_off.is_empty(), row.kind.as_str()) {
-        (true, "cable" | "network") if row.settled && row.interruptions.is_empty() => {
-            "none: every server is reachable on another path".to_owned()
-        }
-        _ if !row.settled || row.ending.starts_with("no quorum") => row.ending.clone(),
-        _ if moves.is_empty() => "nothing moves".to_owned(),
-        _ => moves.join(", "),
-    }
 }

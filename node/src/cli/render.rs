@@ -1,7 +1,11 @@
 //! Renders tables and text from the same values that `--json` prints.
 
 pub mod clocks;
+pub mod forecast;
+pub mod mirror;
 pub mod resources;
+pub mod spans;
+pub mod table;
 pub mod times;
 pub mod words;
 
@@ -15,11 +19,13 @@ use tasuki_core::{
     time::WallTime,
 };
 
-use super::output::{Cell, Style, table};
-use crate::app::{
-    explain::Explanation,
-    monitors::{MonitorOn, MonitorStatus},
-    status::{ClusterStatus, GroupStatus, MemberKind, ModeName, PathStatus, ServerState, ServerStatus},
+use crate::{
+    app::{
+        explain::Explanation,
+        monitors::{MonitorOn, MonitorStatus},
+        status::{ClusterStatus, GroupStatus, MemberKind, ModeName, PathStatus, ServerState, ServerStatus},
+    },
+    cli::render::table::{Cell, Style, table},
 };
 
 /// The warning on output from a server without quorum.

@@ -6,12 +6,9 @@ use super::{
     Context,
     output::{Cell, Style, table},
 };
-use crate::{
-    app::{
-        AppError,
-        replay::{self, DecisionLine, Replay, Round},
-    },
-    wiring::journal_of,
+use crate::app::{
+    AppError,
+    replay::{self, DecisionLine, Replay, Round, journal_of},
 };
 
 pub(super) async fn perform(

@@ -17,9 +17,9 @@ use super::{
     Context,
     args::{Attributes, Editing, SomeAttributes, Waiting},
     config::show_push,
-    history::{Since, since},
+    history::Since,
     output::Style,
-    render::resources,
+    render::{resources, spans::since},
     wait,
 };
 use crate::{

@@ -8,11 +8,12 @@ use tasuki_core::ids::{NetworkName, ServerName};
 
 use super::{
     Context,
-    args::{Editing, Waiting, span},
+    args::{Editing, Waiting},
     cluster::{After, accepted_as, show_token},
     config,
     leaving::{Before, Who},
-    render, standby,
+    render::{self, spans::span},
+    standby,
 };
 use crate::{
     app::{AppError, membership::Removal},

@@ -19,12 +19,12 @@ use crate::{
     app::{AppError, bootstrap::Bootstrap},
     client::Joining,
     identity::{KeyRequest, Token},
-    witness::{self, DEFAULT_FOLDER, Membership, RecordFile, WitnessFolder},
+    witness::{DEFAULT_FOLDER, Membership, RecordFile, WitnessFolder},
 };
 
 /// Runs the witness, or the given subcommand.
 #[must_use]
-pub fn run(options: &Options, arguments: WitnessArgs) -> ExitCode {
+pub fn run(options: &Options, arguments: WitnessArgs, serve: fn(&WitnessFolder) -> ExitCode) -> ExitCode {
     let out = Output::new(options.json, options.color);
     let place = if options.data == Path::new("/var/lib/tasuki") {
         Path::new(DEFAULT_FOLDER)
@@ -33,7 +33,7 @@ pub fn run(options: &Options, arguments: WitnessArgs) -> ExitCode {
     };
     let done = match (WitnessFolder::new(place), arguments.verb) {
         (Err(error), _) => Err(error.into()),
-        (Ok(folder), None) => return witness::run(&folder),
+        (Ok(folder), None) => return serve(&folder),
         (Ok(folder), Some(WitnessVerb::Join { member, others, token, name })) => {
             let members = [vec![member], others].concat();
             let joining = join(&out, &folder, &members, &token, ServerName::new(name));

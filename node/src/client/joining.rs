@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use tasuki_core::{ids::ServerName, registry::level, time::WallTime};
+use tasuki_system::printed::chain;
 use tokio::time::{Instant, sleep};
 use tonic::transport::Endpoint;
 
@@ -14,7 +15,6 @@ use crate::{
         joins::{Admission, JoinRequest},
         wall_now,
     },
-    edge::grpc::serve::chain,
     identity::{Authority, KeyRequest, Token, explain_tls, verify_authority},
 };
 

@@ -5,12 +5,9 @@ mod joining;
 mod place;
 mod wait;
 
-use std::{
-    error::Error as _,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering},
 };
 
 use bytes::Bytes;
@@ -32,6 +29,7 @@ use crate::{
         caller::on_behalf,
         calls::{MAY_BE_OLD, RENEW, TAKES_OLD},
         convert::{Malformed, OnWire},
+        serve::was_not_sent,
     },
 };
 
@@ -67,13 +65,6 @@ async fn unary(
 ) -> Result<Response<Bytes>, Status> {
     grpc.ready().await.map_err(|error| Status::unknown(format!("not ready: {error}")))?;
     grpc.unary(request, PathAndQuery::from_static(path), BytesCodec).await
-}
-
-/// Whether a request never left this machine because the peer had just closed the connection, so that a retry
-/// is safe. A request that timed out, or that the peer aborted, may already have been executed.
-pub(crate) fn was_not_sent(status: &Status) -> bool {
-    let causes = std::iter::successors(status.source(), |&cause| cause.source());
-    causes.filter_map(|cause| cause.downcast_ref::<hyper::Error>()).any(hyper::Error::is_canceled)
 }
 
 impl Client {

@@ -8,13 +8,13 @@ use std::{
 };
 
 use hyper_util::rt::TokioIo;
+use tasuki_system::printed::chain;
 use tokio::{io::AsyncReadExt as _, net::UnixStream};
 use tonic::transport::{Channel, Endpoint};
 
 use super::Client;
 use crate::{
     app::{AppError, Role},
-    edge::grpc::serve::chain,
     identity::{Credentials, IdentityError, explain_tls},
 };
 

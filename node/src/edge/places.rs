@@ -364,8 +364,10 @@ mod tests {
 
     use super::*;
     use crate::{
-        client::was_not_sent,
-        edge::grpc::{bind_tcp, serve::serve_in},
+        edge::grpc::{
+            bind_tcp,
+            serve::{serve_in, was_not_sent},
+        },
         identity::{Identity, create_cluster, server_domain},
     };
 

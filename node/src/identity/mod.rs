@@ -40,6 +40,7 @@ mod next_certificate;
 mod password;
 mod pki;
 mod registered;
+mod serve_error;
 mod signing;
 mod tls;
 mod token;
@@ -69,6 +70,7 @@ pub use self::{
     password::{digest_of, is_known_by},
     pki::{Credentials, key_sent},
     registered::{Registered, is_good},
+    serve_error::ServeError,
     tls::{explain_tls, server_domain},
     token::Token,
     vouching::Voucher,

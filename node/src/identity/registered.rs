@@ -10,10 +10,10 @@ use tasuki_core::{
     registry::{State, access::Known, certified::GOOD_FOR},
     time::WallTime,
 };
+use tasuki_system::clock::wall_now;
 use tokio::sync::watch;
 
 use super::{Caller, IdentityError, pki::from_now};
-use crate::app::wall_now;
 
 /// Checks that a certificate is still valid, according to this copy of the registry.
 ///

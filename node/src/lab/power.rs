@@ -16,7 +16,7 @@ use tasuki_system::{
     address::{self, HeldAddress},
     clock,
     confinement::Confinement,
-    layout::Layout,
+    layout::{CUTS_VARIABLE, Layout},
     process::{self, ProcessId},
     records::Records,
 };
@@ -25,10 +25,7 @@ use super::{
     error::LabError,
     state::{Lab, ServerPower},
 };
-use crate::{
-    app::wall_now,
-    edge::{peer::CUTS_VARIABLE, web},
-};
+use crate::app::{wall_now, web};
 
 /// How long to wait for killed processes, which may be blocked on disk I/O.
 const PATIENCE: Duration = Duration::from_secs(5);

@@ -6,8 +6,7 @@ use tasuki_core::ids::Lineage;
 
 use crate::{
     app::{AppError, error::Exit},
-    edge::grpc::ServeError,
-    identity::IdentityError,
+    identity::{IdentityError, ServeError},
 };
 
 #[derive(Debug, thiserror::Error)]

@@ -152,6 +152,9 @@ impl Layout {
     }
 }
 
+/// The environment variable that names the file.
+pub const CUTS_VARIABLE: &str = "TASUKI_LAB_CUTS";
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]

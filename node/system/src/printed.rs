@@ -43,6 +43,21 @@ fn is_legible(colour: &str) -> bool {
         .all(|one| matches!(one, "" | "0" | "1" | "2" | "31" | "32" | "33" | "34" | "35" | "36"))
 }
 
+/// An error with its causes, in one line.
+pub fn chain(error: &dyn std::error::Error) -> String {
+    let mut text = error.to_string();
+    let mut next = error.source();
+    while let Some(cause) = next {
+        let said = cause.to_string();
+        if !text.contains(&said) {
+            text.push_str(": ");
+            text.push_str(&said);
+        }
+        next = cause.source();
+    }
+    text
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

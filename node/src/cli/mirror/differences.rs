@@ -1,7 +1,6 @@
 //! Renders the differences between replicas.
 
-use super::bytes;
-use crate::app::mirrors::Difference;
+use crate::{app::mirrors::Difference, cli::render::mirror::bytes};
 
 /// Maximum number of files listed; `--json` has the rest.
 const FILES: usize = 100;

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use super::{
-    super::output::{Cell, Style, table},
-    span,
+use super::span;
+use crate::{
+    app::clocks::ServerClock,
+    cli::render::table::{Cell, Style, table},
 };
-use crate::app::clocks::ServerClock;
 
 /// The offset, in microseconds, from which the logs of two servers are hard to correlate.
 const FAR: u64 = 500_000;

@@ -1,7 +1,9 @@
 //! Renders the cluster's timeouts.
 
-use super::super::output::{Cell, Style, table};
-use crate::app::times::ClusterTimes;
+use crate::{
+    app::times::ClusterTimes,
+    cli::render::table::{Cell, Style, table},
+};
 
 /// Renders one row per timeout.
 #[must_use]

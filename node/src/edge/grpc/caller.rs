@@ -13,12 +13,9 @@ use tonic::Request;
 
 use super::local_roles::LocalRoles;
 use crate::{
-    app::{App, AppError, Caller, Role},
+    app::{App, AppError, BY_CERTIFICATE, Caller, Role},
     identity::{self, caller_of, is_good, key_of},
 };
-
-/// Appended to a certificate's name if that equals a local administrator's.
-pub(in crate::edge) const BY_CERTIFICATE: &str = ", by certificate";
 
 /// Turns connections into callers.
 #[derive(Clone, Debug)]
@@ -94,16 +91,6 @@ impl Gate {
             },
             identity::Caller::Anonymous => Caller { name: "somebody".to_owned(), role: Role::Nobody },
         })
-    }
-}
-
-impl From<identity::Role> for Role {
-    fn from(role: identity::Role) -> Self {
-        match role {
-            identity::Role::Viewer => Self::Viewer,
-            identity::Role::Operator => Self::Operator,
-            identity::Role::Admin => Self::Admin,
-        }
     }
 }
 

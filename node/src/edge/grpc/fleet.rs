@@ -233,6 +233,6 @@ impl PeerFleet {
         let endpoint = self.identity.way_to(server, address, CONNECT_WITHIN);
         let endpoint = endpoint.map_err(|error| error.to_string())?;
         let connected = timeout(CONNECT_WITHIN * 2, endpoint.connect()).await;
-        connected.map_err(|_| "no answer".to_owned())?.map_err(|error| super::serve::chain(&error))
+        connected.map_err(|_| "no answer".to_owned())?.map_err(|error| tasuki_system::printed::chain(&error))
     }
 }

@@ -1,10 +1,13 @@
 //! Roles for local users other than root, by user or `%group`. Users are local to a server, so the roles are
 //! set in its environment.
 
-use std::{env, ffi::CString};
+use std::{env, ffi::CString, path::Path};
 
 use nix::unistd::{Gid, Group, Uid, User, getgrouplist};
+use tokio_util::sync::CancellationToken;
+use tonic::service::Routes;
 
+use super::serve::{ServeError, bind_for, serve_those};
 use crate::{app::Role, identity};
 
 /// The environment variable, set in `/etc/default/tasuki` for example.
@@ -78,6 +81,23 @@ impl LocalRoles {
 fn groups_of(user: &User) -> Vec<Gid> {
     let name = CString::new(user.name.as_str());
     name.ok().and_then(|name| getgrouplist(&name, user.gid).ok()).unwrap_or_default()
+}
+
+/// Serves users with a local role on a separate socket, until `shutdown` is cancelled. The socket is
+/// world-writable, so connections of other users are dropped.
+///
+/// # Errors
+/// If the socket cannot be created, or the listener fails.
+pub async fn serve_users(
+    path: &Path,
+    roles: LocalRoles,
+    routes: Routes,
+    shutdown: CancellationToken,
+) -> Result<(), ServeError> {
+    let has_role = move |stream: &tokio::net::UnixStream| {
+        stream.peer_cred().is_ok_and(|peer| peer.uid() == 0 || roles.of(peer.uid()).is_some())
+    };
+    serve_those(bind_for(path, 0o666)?, routes, shutdown, has_role).await
 }
 
 #[cfg(test)]

@@ -40,7 +40,6 @@ mod resource;
 pub mod serve;
 mod server;
 mod stack;
-mod status;
 pub mod tie_break;
 mod type_;
 mod vote;
@@ -54,7 +53,8 @@ use self::calls::{STRANGERS_MESSAGE, Served};
 pub use self::{
     caller::Gate,
     fleet::PeerFleet,
-    serve::{ServeError, bind_tcp, bind_uds, serve_tcp, serve_tcp_apart, serve_uds, serve_users},
+    local_roles::serve_users,
+    serve::{ServeError, bind_tcp, bind_uds, serve_tcp, serve_tcp_apart, serve_uds},
 };
 use crate::app::App;
 

@@ -24,11 +24,13 @@ use tokio::{
 use tokio_stream::wrappers::UnixListenerStream;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tonic::{
+    Status,
     service::Routes,
     transport::{Server, server::TcpIncoming},
 };
 
-use super::{connection::Reception, local_roles::LocalRoles};
+use super::connection::Reception;
+pub use crate::identity::ServeError;
 use crate::{
     edge::places::{Places, Room, rested},
     identity::Identity,
@@ -37,25 +39,6 @@ use crate::{
 /// A dead connection is noticed after about this: two keepalives.
 const KEEPALIVE: Duration = Duration::from_secs(10);
 const BACKLOG: i32 = 1024;
-
-/// Why the node cannot listen.
-#[derive(Debug, thiserror::Error)]
-pub enum ServeError {
-    /// The address is in use.
-    #[error("TSK-1680: {0} is in use by another program; stop it, or choose another port in [cluster]")]
-    InUse(String),
-    /// The operating system refused.
-    #[error("TSK-1681: cannot listen on {place}: {source}")]
-    Listen {
-        /// The address or socket path.
-        place: String,
-        /// The operating system's error.
-        source: io::Error,
-    },
-    /// The server failed.
-    #[error("TSK-1682: serving gRPC failed: {}", chain(.0))]
-    Serve(#[from] tonic::transport::Error),
-}
 
 /// Binds every address. An address that the server does not have yet is no error (`IP_FREEBIND`).
 ///
@@ -200,7 +183,11 @@ pub fn bind_uds(path: &Path) -> Result<LocalSocket, ServeError> {
     bind_for(path, 0o600)
 }
 
-fn bind_for(path: &Path, mode: u32) -> Result<LocalSocket, ServeError> {
+/// As [`bind_uds`], with the given file mode.
+///
+/// # Errors
+/// As [`bind_uds`].
+pub fn bind_for(path: &Path, mode: u32) -> Result<LocalSocket, ServeError> {
     let place = || path.display().to_string();
     let listen = |source| ServeError::Listen { place: place(), source };
     match fs::symlink_metadata(path) {
@@ -232,24 +219,11 @@ pub async fn serve_uds(
     serve_those(socket, routes, shutdown, |_| true).await
 }
 
-/// Serves users with a local role on a separate socket, until `shutdown` is cancelled. The socket is
-/// world-writable, so connections of other users are dropped.
+/// As [`serve_uds`], but drops the connections that `may_enter` refuses.
 ///
 /// # Errors
-/// If the socket cannot be created, or the listener fails.
-pub async fn serve_users(
-    path: &Path,
-    roles: LocalRoles,
-    routes: Routes,
-    shutdown: CancellationToken,
-) -> Result<(), ServeError> {
-    let has_role = move |stream: &tokio::net::UnixStream| {
-        stream.peer_cred().is_ok_and(|peer| peer.uid() == 0 || roles.of(peer.uid()).is_some())
-    };
-    serve_those(bind_for(path, 0o666)?, routes, shutdown, has_role).await
-}
-
-async fn serve_those(
+/// When the listener fails.
+pub async fn serve_those(
     socket: LocalSocket,
     routes: Routes,
     shutdown: CancellationToken,
@@ -271,17 +245,9 @@ pub(super) fn server() -> Server {
         .concurrency_limit_per_connection(256)
 }
 
-/// An error with its causes, in one line.
-pub(crate) fn chain(error: &dyn Error) -> String {
-    let mut text = error.to_string();
-    let mut next = error.source();
-    while let Some(cause) = next {
-        let said = cause.to_string();
-        if !text.contains(&said) {
-            text.push_str(": ");
-            text.push_str(&said);
-        }
-        next = cause.source();
-    }
-    text
+/// Whether a request never left this machine because the peer had just closed the connection, so that a retry
+/// is safe. A request that timed out, or that the peer aborted, may already have been executed.
+pub fn was_not_sent(status: &Status) -> bool {
+    let causes = std::iter::successors(Error::source(status), |&cause| cause.source());
+    causes.filter_map(|cause| cause.downcast_ref::<hyper::Error>()).any(hyper::Error::is_canceled)
 }

@@ -18,9 +18,7 @@ use tasuki_core::{
     config::ClusterConfig,
     ids::{NetworkName, ServerName},
 };
-
-/// The environment variable that names the file.
-pub const CUTS_VARIABLE: &str = "TASUKI_LAB_CUTS";
+pub use tasuki_system::layout::CUTS_VARIABLE;
 
 /// The minimum interval between checks of the file.
 const LOOK: Duration = Duration::from_millis(10);

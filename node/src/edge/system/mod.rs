@@ -10,7 +10,7 @@ pub mod jobs;
 mod logs;
 pub mod mirror_disk;
 mod mounted;
-pub(super) mod ocf;
+pub(crate) mod ocf;
 mod prober;
 mod register;
 pub mod sync_agent;

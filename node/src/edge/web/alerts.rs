@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     app::{AppError, alerts::AlertFilter, wall_now},
-    cli::history::since,
+    cli::render::spans::since,
 };
 
 const SHOWN: usize = 200;

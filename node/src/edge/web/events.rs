@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     app::{AppError, wall_now},
-    cli::{history::since, render::words},
+    cli::render::{spans::since, words},
 };
 
 const SHOWN: usize = 200;

@@ -16,7 +16,7 @@ use crate::{
         AppError, Role,
         mirrors::{CopyHere, CopyStatus, Difference, ProgressView, VolumeStatus, remedy},
     },
-    cli::mirror::{bytes, verdict},
+    cli::render::mirror::{bytes, verdict},
 };
 
 /// The most files or ranges listed for each replica.

@@ -17,8 +17,7 @@ use tasuki_core::{
 };
 
 use crate::{
-    app::{AppError, Caller, wall_now, web::Guest},
-    edge::grpc::caller::BY_CERTIFICATE,
+    app::{AppError, BY_CERTIFICATE, Caller, wall_now, web::Guest},
     identity::{self, Voucher, is_good},
 };
 

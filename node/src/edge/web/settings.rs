@@ -12,9 +12,8 @@ use tasuki_core::{
 };
 
 use super::listen::place;
+pub use crate::app::web::VARIABLE;
 
-/// The environment variable, set in `/etc/default/tasuki` for example.
-pub const VARIABLE: &str = "TASUKI_WEB";
 /// The default port.
 pub const PORT: u16 = 29003;
 

@@ -14,7 +14,7 @@ use crate::{
         plan::{MatrixRow, Supposed},
         status::ServerState,
     },
-    cli::plan::happens,
+    cli::render::forecast::happens,
 };
 
 /// The prefix of each server's checkbox name.

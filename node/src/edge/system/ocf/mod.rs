@@ -13,7 +13,7 @@ use std::{
 
 use futures::future::join_all;
 use tasuki_core::{
-    config::{ExecConfig, GroupConfig, ResourceKind, TypedConfig, spelling::nearest},
+    config::{ExecConfig, GroupConfig, ResourceKind, TypedConfig},
     ids::{BootId, GroupName, ResourceName, TypeName},
     types::{Call, OcfAgent, OcfCode, PARAMETER, REASON, parameters},
 };
@@ -23,7 +23,13 @@ use tasuki_system::{
 };
 
 use self::metadata::{Metadata, Parameter};
-use crate::{app::types::AttributeView, stand_in};
+use crate::{
+    app::{
+        ocf_parameters::{against, not_there},
+        types::AttributeView,
+    },
+    stand_in,
+};
 
 /// Size limit of an agent's output, and the timeout of a query.
 pub(super) const MOST_SAID: usize = 1 << 20;
@@ -280,65 +286,12 @@ fn wrong(metadata: &Metadata, typed: &TypedConfig) -> Vec<String> {
     found
 }
 
-/// The message for an unknown parameter.
-pub(in crate::edge) fn not_there(name: &str, all: &[&str]) -> String {
-    let meant = match nearest(name, all.iter().copied()) {
-        Some(near) => format!("did you mean `{near}`?"),
-        None => format!("it has {}", all.join(", ")),
-    };
-    format!("there is no parameter `{name}`; {meant}")
-}
-
-/// The message for an invalid or missing value, if any.
-pub(in crate::edge) fn against(
-    name: &str,
-    kind: &str,
-    is_needed: bool,
-    about: &str,
-    value: Option<&str>,
-) -> Option<String> {
-    match value {
-        None if is_needed => Some(format!("parameter `{name}` is missing: {about}")),
-        Some(value) if !fits(kind, value) => {
-            Some(format!("parameter `{name}` is `{value}`; it has to be {kind}"))
-        }
-        _ => None,
-    }
-}
-
 /// The parameters of a locally installed agent, for callers without a node.
-pub(in crate::edge) async fn told_here(name: &TypeName) -> Result<Vec<AttributeView>, String> {
+pub async fn told_here(name: &TypeName) -> Result<Vec<AttributeView>, String> {
     // `meta-data` writes no state.
     let nowhere = std::env::temp_dir();
     let notes = Notes { folder: nowhere.clone(), commands: nowhere.clone(), data: nowhere.clone() };
     Ok(OcfAgents { notes, base: nowhere }.describe(name).await?.1)
-}
-
-/// The agents that are installed on this machine, as types.
-pub(in crate::edge) fn installed() -> Vec<String> {
-    let names = |folder: &Path| {
-        let entries = fs::read_dir(folder).into_iter().flatten().flatten();
-        let mut names: Vec<String> = entries.filter_map(|one| one.file_name().into_string().ok()).collect();
-        names.sort();
-        names
-    };
-    let root = Path::new("/usr/lib/ocf/resource.d");
-    let all = names(root).into_iter().flat_map(|provider| {
-        let agents = names(&root.join(&provider));
-        agents.into_iter().map(move |agent| format!("ocf:{provider}:{agent}"))
-    });
-    all.filter(|name| OcfAgent::of(name).is_some()).collect()
-}
-
-/// Whether a value is valid for a type. Unknown types accept anything.
-fn fits(kind: &str, value: &str) -> bool {
-    let truth = ["yes", "no", "true", "false", "on", "off", "1", "0", "y", "n", "ja", "nein"];
-    match kind {
-        _ if value.is_empty() => true,
-        "integer" => value.trim().parse::<i64>().is_ok(),
-        "boolean" => truth.contains(&value.to_lowercase().as_str()),
-        _ => true,
-    }
 }
 
 #[cfg(test)]

@@ -21,9 +21,11 @@ use tokio::time::{Instant, timeout_at};
 use tonic::{Code, Request, Status, transport::Channel};
 
 use crate::{
-    client::was_not_sent,
     edge::{
-        grpc::convert_tie_break::{record_in, record_out},
+        grpc::{
+            convert_tie_break::{record_in, record_out},
+            serve::was_not_sent,
+        },
         peer::Cuts,
     },
     identity::{Identity, KeyChanges, explain_tls},

@@ -14,9 +14,9 @@ use tasuki_core::{
 };
 
 use super::notes::Note;
-use crate::{
-    app::types::AttributeView,
-    edge::system::ocf::{against, installed, not_there},
+use crate::app::{
+    ocf_parameters::{against, installed, not_there},
+    types::AttributeView,
 };
 
 /// How long metadata is cached: every pause in typing requests the page again.

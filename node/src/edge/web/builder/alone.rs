@@ -13,12 +13,14 @@ use axum::{
     body::Body,
     http::{Method, Request, Response, StatusCode},
 };
+use futures::future::BoxFuture;
 use hyper_util::{
     rt::{TokioExecutor, TokioIo, TokioTimer},
     server::conn::auto::Builder,
 };
 use maud::{Markup, html};
 use tasuki_config::{Loaded, form::Written};
+use tasuki_core::ids::TypeName;
 use tokio::net::TcpListener;
 
 use super::{
@@ -33,14 +35,11 @@ use super::{
     taken,
 };
 use crate::{
-    app::AppError,
-    edge::{
-        system::ocf::told_here,
-        web::{
-            ICON, file,
-            page::{Look, frame},
-            plainly, requests, secured,
-        },
+    app::{AppError, types::AttributeView},
+    edge::web::{
+        ICON, file,
+        page::{Look, frame},
+        plainly, requests, secured,
     },
 };
 
@@ -50,8 +49,12 @@ const NAMES: [&str; 3] = ["clp.conf", "clf.conf", "cluster.toml"];
 const PATIENCE: Duration = Duration::from_secs(10);
 const LARGEST_FILE: u64 = 256 << 10;
 
+/// Asks a local OCF agent for its parameters.
+pub type DescribeAgent = fn(TypeName) -> BoxFuture<'static, Result<Vec<AttributeView>, String>>;
+
 /// The file being edited, and the token in its URL.
 pub struct Alone {
+    describe: DescribeAgent,
     path: PathBuf,
     word: String,
 }
@@ -71,9 +74,16 @@ impl Alone {
             }
         };
         let path = std::path::absolute(&path).unwrap_or(path);
-        let alone = Self { path, word: format!("{:032x}", rand::random::<u128>()) };
+        let describe: DescribeAgent = |_| Box::pin(async { Err("agents cannot be queried here".to_owned()) });
+        let alone = Self { describe, path, word: format!("{:032x}", rand::random::<u128>()) };
         alone.text()?;
         Ok(alone)
+    }
+
+    /// Gives the form a field for each parameter of an OCF agent.
+    #[must_use]
+    pub fn with_agents(self, describe: DescribeAgent) -> Self {
+        Self { describe, ..self }
     }
 
     pub fn file(&self) -> &Path {
@@ -228,7 +238,7 @@ impl Alone {
     }
 
     async fn show(&self, draft: Draft, said: Markup) -> Response<Body> {
-        let agents = Agents::of(&draft.text, |name| async move { told_here(&name).await }).await;
+        let agents = Agents::of(&draft.text, self.describe).await;
         let (mut notes, loaded) = notes::read(&draft.text);
         notes.extend(Written::read(&draft.text).map(|written| agents.notes(&written)).unwrap_or_default());
         let finish = if draft.step == Step::Finish {

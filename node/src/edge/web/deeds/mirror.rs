@@ -12,7 +12,7 @@ use crate::{
         App, AppError, Caller, Role,
         mirrors::{CONFIRM, CopyStatus, Order, VolumeStatus, alike, not_open},
     },
-    cli::mirror::bytes,
+    cli::render::mirror::bytes,
     edge::web::{page::Seen, requests::quoted},
 };
 

@@ -9,7 +9,7 @@ use tasuki_core::ids::MonitorName;
 use super::{Deed, Foreseen, Given, Said, sentences, shell};
 use crate::{
     app::{App, AppError, Caller, Role, monitors::MonitorStatus},
-    cli::args::span,
+    cli::render::spans::span,
     edge::web::{page::Seen, requests::quoted},
 };
 

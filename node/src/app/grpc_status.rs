@@ -3,11 +3,14 @@
 
 use prost::Message;
 use tasuki_proto::v1 as wire;
+use tasuki_system::printed::chain;
 use tonic::{Code, Status};
 
-use super::{convert::OnWire as _, serve::chain};
 use crate::{
-    app::{AppError, error::Exit},
+    app::{
+        AppError,
+        error::{Exit, Problem},
+    },
     identity::explain_tls,
 };
 
@@ -39,7 +42,8 @@ impl From<AppError> for Status {
         let message = error.to_string();
         let text = format!("{message} ({code}); {remedy}");
         let problems = if let AppError::Config(problems) = error { problems } else { Vec::new() };
-        let detail = wire::ErrorDetail { code, message, remedy, problems: problems.into_wire() };
+        let problems = problems.into_iter().map(Into::into).collect();
+        let detail = wire::ErrorDetail { code, message, remedy, problems };
         let details = RpcStatus {
             code: grpc as i32,
             // Must equal the outer message: clients such as Python's `rpc_status` reject a mismatch.
@@ -54,7 +58,7 @@ impl From<AppError> for Status {
 impl From<Status> for AppError {
     fn from(status: Status) -> Self {
         let Some(detail) = detail_of(&status) else { return of_transport(&status) };
-        let problems = Vec::from_wire(detail.problems).unwrap_or_default();
+        let problems: Vec<Problem> = detail.problems.into_iter().map(Into::into).collect();
         if !problems.is_empty() {
             return Self::Config(problems);
         }
@@ -96,13 +100,26 @@ fn exit_of(code: Code) -> Exit {
     }
 }
 
+impl From<Problem> for wire::ConfigProblem {
+    fn from(problem: Problem) -> Self {
+        let Problem { code, file, line, column, message, remedy, warning, rendered } = problem;
+        Self { code, file, line, column, message, remedy, warning, rendered }
+    }
+}
+
+impl From<wire::ConfigProblem> for Problem {
+    fn from(problem: wire::ConfigProblem) -> Self {
+        let wire::ConfigProblem { code, file, line, column, message, remedy, warning, rendered } = problem;
+        Self { code, file, line, column, message, remedy, warning, rendered }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
     use tasuki_core::registry::Refusal;
 
     use super::*;
-    use crate::app::error::Problem;
 
     #[test]
     fn an_error_keeps_its_code_remedy_and_exit_over_the_wire() {
