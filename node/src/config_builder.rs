@@ -4,12 +4,10 @@ use std::path::PathBuf;
 
 use futures::future::LocalBoxFuture;
 use serde_json::json;
-
-use crate::{
-    app::AppError,
-    cli::output::Output,
-    edge::{system::ocf::told_here, web::builder::alone::Alone},
-};
+use tasuki_agents::ocf_catalog::told_here;
+use tasuki_app::AppError;
+use tasuki_cli::output::Output;
+use tasuki_web::builder::alone::Alone;
 
 /// Prints the link to the builder, and serves it until the program ends.
 #[must_use]

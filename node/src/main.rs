@@ -8,14 +8,13 @@ use std::{
 };
 
 use clap::Parser as _;
-use tasuki::{
-    cli::{
-        self,
-        args::{CommandLine, Word},
-    },
-    config_builder, lab, stand_in, wiring, witness,
+use tasuki::{config_builder, wiring, witness};
+use tasuki_app::stand_in;
+use tasuki_cli::{
+    args::{CommandLine, Word},
+    lab,
 };
-use tasuki_looks::HELPER_COMMAND;
+use tasuki_probes::HELPER_COMMAND;
 use tasuki_system::{
     exec::{TRAMPOLINE_COMMAND, trampoline},
     held::{HELD_COMMAND, become_held},
@@ -35,22 +34,25 @@ fn main() -> ExitCode {
         Some(TRAMPOLINE_COMMAND) => trampoline(arguments),
         Some(HELD_COMMAND) => return become_held(arguments),
         Some(SUPERVISOR_COMMAND) => return supervise(arguments),
-        Some(HELPER_COMMAND) => return tasuki_looks::play(arguments),
+        Some(HELPER_COMMAND) => return tasuki_probes::play(arguments),
         _ => {}
     }
     let CommandLine { options, word } = CommandLine::parse_from(words());
     match word {
-        Word::Noun(noun) => cli::run(options, noun, config_builder::run),
-        Word::Guard(arguments) => cli::guard::run(&options, &arguments),
+        Word::Noun(noun) => tasuki_cli::run(options, noun, config_builder::run),
+        Word::Guard(arguments) => tasuki_cli::guard::run(&options, &arguments),
         Word::Node(arguments) => {
             let _until_all_is_written = log_to_stderr();
-            wiring::run(&options.data, &cli::guard::run_folder(&options.data, arguments.run.as_deref()))
+            wiring::run(
+                &options.data,
+                &tasuki_cli::guard::run_folder(&options.data, arguments.run.as_deref()),
+            )
         }
-        Word::WatchDatabase(arguments) => cli::watch_database::run(&options, arguments),
+        Word::WatchDatabase(arguments) => tasuki_cli::watch_database::run(&options, arguments),
         Word::Lab(arguments) => lab::run(&options, arguments),
         Word::Witness(arguments) => {
             let _until_all_is_written = arguments.verb.is_none().then(log_to_stderr);
-            cli::witness::run(&options, arguments, witness::run)
+            tasuki_cli::witness::run(&options, arguments, witness::run)
         }
     }
 }
@@ -65,7 +67,7 @@ fn words() -> Vec<OsString> {
     } else if let Some(name) = name.and_then(OsStr::to_str).filter(|name| stand_in::NAMES.contains(name)) {
         let stands_in = ["__stand-in", name, "--"].map(OsString::from);
         words.splice(1..1, stands_in);
-    } else if let Some(name) = name.and_then(OsStr::to_str).filter(|name| cli::faces::knows(name)) {
+    } else if let Some(name) = name.and_then(OsStr::to_str).filter(|name| tasuki_cli::compat::knows(name)) {
         let face = ["faces", "run", name, "--"].map(OsString::from);
         words.splice(1..1, face);
     }

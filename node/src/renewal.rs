@@ -4,6 +4,7 @@
 
 use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
+use tasuki_app::{AppError, certified::Certificates, keys::Collected, wall_now};
 use tasuki_core::{
     config::ClusterConfig,
     ids::ServerName,
@@ -13,16 +14,12 @@ use tasuki_core::{
         keys::{Next, Stage},
     },
 };
+use tasuki_identity::{Identity, NextKey, explain_tls};
+use tasuki_rpc::client::Client;
 use tasuki_system::printed::chain;
 use tokio::{
     sync::watch,
     time::{Instant, sleep, timeout, timeout_at},
-};
-
-use crate::{
-    app::{AppError, certified::Certificates, keys::Collected, wall_now},
-    client::Client,
-    identity::{Identity, NextKey, explain_tls},
 };
 
 /// The timeout for a connection, and for a reply.

@@ -16,42 +16,49 @@ use tasuki_actors::{
     NodeHandle, NodeOptions,
     ports::{Clock, Guard as _, Ports},
 };
+use tasuki_agents::SystemAgent;
+pub use tasuki_app::replay::journal_of;
+use tasuki_app::{
+    App,
+    bootstrap::Bootstrap,
+    clocks::following,
+    local::{
+        backups,
+        profile::{self, FileKeeper, ProfileError},
+        recover::{self, RecoverError},
+        registry::{LocalError, LocalRegistry},
+        witness::WitnessError,
+    },
+    wall_now,
+    web::Door,
+};
 use tasuki_core::{
     config::{ClusterConfig, OnHang},
     ids::NetworkName,
     timing::Timing,
 };
+use tasuki_identity::{Identity, next_incarnation};
+use tasuki_net::{
+    listen::{ServeError, bind_tcp, bind_uds, serve_tcp_apart, serve_uds},
+    names,
+    peer::{Cuts, GrpcPeers, HeartbeatPaths, PeerSettings, peer_service},
+};
+use tasuki_rpc::server::{PeerFleet, local_roles::LocalRoles, routes, serve_users};
 use tasuki_storage::votes;
 use tasuki_system::{guard, layout::Layout, scheduling};
+use tasuki_web::{Web, WebSettings};
 use tokio::{net::TcpListener, runtime::Handle, time::timeout};
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 
-pub use crate::app::replay::journal_of;
 use crate::{
-    app::{App, bootstrap::Bootstrap, clocks::following, wall_now, web::Door},
-    backups,
-    edge::{
-        grpc::{
-            PeerFleet, ServeError, bind_tcp, bind_uds, local_roles::LocalRoles, routes, serve_tcp_apart,
-            serve_uds, serve_users,
-        },
-        names,
-        peer::{Cuts, GrpcPeers, HeartbeatPaths, PeerSettings, peer_service},
-        system::{
-            SystemAgent, SystemClock, SystemFencer, SystemGuard, SystemProber, SystemVolumes,
-            SystemWallClock, clones, sync_agent,
-        },
-        web::{self, Web, WebSettings},
-    },
-    identity::{Identity, next_incarnation},
     level,
-    local_registry::{LocalError, LocalRegistry},
-    profile::{self, FileKeeper, ProfileError},
-    recover::{self, RecoverError},
+    ports::{
+        SystemClock, SystemFencer, SystemGuard, SystemProber, SystemVolumes, SystemWallClock, clones,
+        sync_agent,
+    },
     renewal::Renewal,
     threads::{Places, Runtimes},
-    witness::WitnessError,
 };
 
 /// The retry interval for binding a new address.
@@ -67,7 +74,7 @@ pub enum NodeError {
     Guard(#[from] guard::GuardError),
     /// The identity is missing, corrupt or another server's.
     #[error("{code}: {0}; {remedy}", code = .0.code(), remedy = .0.remedy())]
-    Identity(#[from] crate::identity::IdentityError),
+    Identity(#[from] tasuki_identity::IdentityError),
     /// The bootstrap file is missing or corrupt.
     #[error(
         "{0} is missing or damaged ({1}); run `tasuki cluster init` or `tasuki cluster join` for this data directory"
@@ -156,7 +163,7 @@ async fn serve(data: &Path, run: &Path, places: Places) -> Result<(), NodeError>
     let incarnation = next_incarnation(data)?;
     let clock = Arc::new(SystemClock::new().map_err(|e| NodeError::System("the clock", e))?);
     let layout = Layout::open(data, run).map_err(|e| NodeError::System("the run directory", e))?;
-    let jobs = crate::edge::system::jobs::SystemJobs::start(&layout, clock.boot_id(), timing.guard_budget);
+    let jobs = crate::ports::jobs::SystemJobs::start(&layout, clock.boot_id(), timing.guard_budget);
     let prober =
         SystemProber::start(&layout).map_err(|e| NodeError::System("the health check helpers", e))?;
     let cuts = Cuts::from_environment();
@@ -202,13 +209,13 @@ async fn serve(data: &Path, run: &Path, places: Places) -> Result<(), NodeError>
         guard: guard.clone(),
         agent: agent.clone(),
         prober: Arc::new(prober),
-        tie_break: Arc::new(crate::edge::system::SystemRegister::new(
+        tie_break: Arc::new(crate::ports::SystemRegister::new(
             &identity,
             &timing,
             cuts.clone(),
             files.clone(),
         )),
-        voting_files: Arc::new(crate::edge::system::SystemVotingFiles::new(files.clone(), timing.detect)),
+        voting_files: Arc::new(crate::ports::SystemVotingFiles::new(files.clone(), timing.detect)),
         fencer: Arc::new(SystemFencer::new(identity.server().clone(), identity.lineage().clone())),
         profile: Arc::new(FileKeeper::new(data.to_owned(), identity.clone(), local, adopted)),
         volumes: volumes.clone(),
@@ -224,11 +231,11 @@ async fn serve(data: &Path, run: &Path, places: Places) -> Result<(), NodeError>
 
     let fleet = Arc::new(PeerFleet::new(identity.clone()));
     let app = App::new(Arc::new(node.clone()), fleet, Arc::new(identity.clone()), data.to_owned())
-        .with_votes(Arc::new(crate::edge::system::SystemVotes::new(files)))
+        .with_votes(Arc::new(crate::ports::SystemVotes::new(files)))
         .with_mirrors(Arc::new(node.mirrors()))
-        .with_files(Arc::new(crate::edge::system::ExtFiles))
+        .with_files(Arc::new(tasuki_agents::mirror_mounts::files::ExtFiles))
         .with_resources(agent.clone())
-        .with_machine(Arc::new(crate::edge::system::SystemLogs))
+        .with_machine(Arc::new(crate::ports::SystemLogs))
         .with_guard(guard.guarded());
     let shutdown = CancellationToken::new();
     names::begin(&node.watch(), &places.faces, &shutdown);
@@ -341,7 +348,7 @@ fn with_web_manager(
     let web = Web::new(served.clone(), door, identity, settings);
     match web {
         Ok(web) => {
-            drop(faces.spawn(web::serve(web, identity.web_tls(), shutdown.clone())));
+            drop(faces.spawn(tasuki_web::serve(web, identity.web_tls(), shutdown.clone())));
             served
         }
         Err(error) => {

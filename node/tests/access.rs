@@ -9,21 +9,20 @@ use std::{
 };
 
 use serde_json::Value;
-use tasuki::{
-    app::Node as _,
-    edge::grpc::{bind_tcp, bind_uds, routes, serve_tcp, serve_uds},
-    identity::{Identity, KeyRequest, Role, create_cluster, key_sent},
-};
+use tasuki_app::Node as _;
 use tasuki_core::{
     config::Role as Kind,
     ids::{Incarnation, RaftId, ServerName},
     registry::{Author, Command as Said, state::Joiner},
     time::WallTime,
 };
+use tasuki_identity::{Identity, KeyRequest, Role, create_cluster, key_sent};
+use tasuki_net::listen::{bind_tcp, bind_uds, serve_tcp, serve_uds};
 use tasuki_proto::v1::{
     ClusterStatusRequest, ShowProfileRequest, WatchEventsRequest, cluster_client::ClusterClient,
     event_client::EventClient, profile_client::ProfileClient,
 };
+use tasuki_rpc::server::routes;
 use tokio_util::sync::CancellationToken;
 use tonic::{
     Code, Status,
@@ -145,7 +144,7 @@ async fn a_revoked_certificate_is_refused_also_on_a_connection_that_stands() {
     assert_eq!(kiki.listed("kiki").await, [("server".to_owned(), "good".to_owned())]);
 
     let read = |name: &str| std::fs::read_to_string(folder.join(name)).unwrap();
-    let credentials = tasuki::identity::Credentials { certificate: read("mei.pem"), key: read("mei.key") };
+    let credentials = tasuki_identity::Credentials { certificate: read("mei.pem"), key: read("mei.key") };
     let mei = kiki.connect(credentials.client_tls(&read("ca.pem"), None)).await;
     status(&mei).await.unwrap();
 

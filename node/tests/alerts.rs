@@ -3,10 +3,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use futures::StreamExt as _;
-use tasuki::{
-    app::{App, Caller, Node, Role, alerts::AlertFilter},
-    identity::create_cluster,
-};
+use tasuki_app::{App, Caller, Node, Role, alerts::AlertFilter};
 use tasuki_core::{
     ids::{Incarnation, Revision},
     reason::Reason,
@@ -16,6 +13,7 @@ use tasuki_core::{
         state::HISTORY_LIMIT,
     },
 };
+use tasuki_identity::create_cluster;
 
 use crate::support::{AT, FakeNode, Registry, app_of};
 

@@ -8,12 +8,11 @@ use std::{
     time::Duration,
 };
 
-use tasuki::{
-    app::{App, ports::LocalCheck},
-    edge::grpc::{bind_tcp, bind_uds, routes, serve_tcp, serve_uds},
-    identity::{self, Identity, Role, create_cluster},
-};
+use tasuki_app::{App, ports::LocalCheck};
 use tasuki_core::{ids::Revision, registry::Command as Registered};
+use tasuki_identity::{Identity, Role, create_cluster};
+use tasuki_net::listen::{bind_tcp, bind_uds, serve_tcp, serve_uds};
+use tasuki_rpc::server::routes;
 use tokio_util::sync::CancellationToken;
 
 use crate::support::{self, FakeNode, Registry, app, app_of};
@@ -117,7 +116,7 @@ async fn waiting_ends_when_the_time_is_up() {
 async fn ctrl_c_leaves_the_work_going_on_and_says_so() {
     let node = FakeNode::new(Registry::running(), false);
     let (data, _stop) = served(app(node.clone(), willing())).await;
-    let mut states = tasuki::app::Node::watch(&*node);
+    let mut states = tasuki_app::Node::watch(&*node);
     let child = tasuki(&["group", "stop", "web", "--data"])
         .arg(data.path())
         .stdout(Stdio::piped())
@@ -241,7 +240,7 @@ async fn a_push_reports_each_server_and_a_refusal_changes_nothing() {
     let file = file.to_str().unwrap();
 
     let node = FakeNode::new(Registry::running(), true);
-    let before = tasuki::app::Node::watch(&*node).borrow().revision;
+    let before = tasuki_app::Node::watch(&*node).borrow().revision;
     let refusing =
         Ok(LocalCheck { revision: Revision(0), problems: vec!["/srv/start.sh is missing".into()] });
     let (data, _stop) = served(app(node.clone(), refusing)).await;
@@ -253,17 +252,17 @@ async fn a_push_reports_each_server_and_a_refusal_changes_nothing() {
         err(&refused)
     );
     assert!(err(&refused).contains("lala: /srv/start.sh is missing"));
-    assert_eq!(tasuki::app::Node::watch(&*node).borrow().revision, before);
+    assert_eq!(tasuki_app::Node::watch(&*node).borrow().revision, before);
 
     let (data, _stop) = served(app(node.clone(), willing())).await;
     let dry = run(data.path(), &["config", "push", file, "--dry-run"]).await;
     assert!(dry.status.success() && out(&dry).contains("nothing was changed"), "{dry:?}");
-    assert_eq!(tasuki::app::Node::watch(&*node).borrow().revision, before);
+    assert_eq!(tasuki_app::Node::watch(&*node).borrow().revision, before);
     let pushed = run(data.path(), &["config", "push", file]).await;
     for words in ["kiki    applied", "lala    applied", "mimi    not joined"] {
         assert!(out(&pushed).contains(words), "{words}: {pushed:?}");
     }
-    assert!(tasuki::app::Node::watch(&*node).borrow().revision > before);
+    assert!(tasuki_app::Node::watch(&*node).borrow().revision > before);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -346,8 +345,8 @@ async fn a_server_joins_once_with_its_token() {
     assert!(joined.status.success(), "{}", err(&joined));
     let identity = Identity::load(new.path()).unwrap();
     assert_eq!((identity.server().as_str(), identity.raft_id().0), ("lala", 2));
-    let bootstrap = tasuki::app::bootstrap::Bootstrap::load(new.path()).unwrap().unwrap();
-    let tasuki::app::bootstrap::Bootstrap::Join { members, config, .. } = bootstrap else { panic!() };
+    let bootstrap = tasuki_app::bootstrap::Bootstrap::load(new.path()).unwrap().unwrap();
+    let tasuki_app::bootstrap::Bootstrap::Join { members, config, .. } = bootstrap else { panic!() };
     assert_eq!((members.len(), config), (2, support::config()));
 
     let again = join("lala", other.path()).await.unwrap();
@@ -429,7 +428,7 @@ async fn a_certificate_made_on_a_server_is_all_that_somebody_elsewhere_needs() {
     assert_eq!((missing.status.code(), err(&missing).contains("TSK-1102")), (Some(3), true));
 }
 
-fn write_credentials(folder: &Path, name: &str, ca_pem: &str, credentials: &identity::Credentials) {
+fn write_credentials(folder: &Path, name: &str, ca_pem: &str, credentials: &tasuki_identity::Credentials) {
     fs::write(folder.join("ca.pem"), ca_pem).unwrap();
     fs::write(folder.join(format!("{name}.pem")), &credentials.certificate).unwrap();
     fs::write(folder.join(format!("{name}.key")), &credentials.key).unwrap();
@@ -439,7 +438,7 @@ fn write_credentials(folder: &Path, name: &str, ca_pem: &str, credentials: &iden
 async fn without_a_certificate_only_joining_is_possible() {
     let (_data, address, identity, _stop) = founder().await;
     let token = identity.new_token().unwrap();
-    let authority = identity::verify_authority(address, &token, Duration::from_secs(5)).await.unwrap();
+    let authority = tasuki_identity::verify_authority(address, &token, Duration::from_secs(5)).await.unwrap();
     let endpoint = tonic::transport::Endpoint::from_shared(format!("https://{address}")).unwrap();
     let channel = authority.way(endpoint).unwrap().connect().await.unwrap();
     let mut client = tasuki_proto::v1::cluster_client::ClusterClient::new(channel);

@@ -6,7 +6,7 @@ use std::{
     sync::Arc,
 };
 
-use tasuki::app::{App, Caller, Node, Role};
+use tasuki_app::{App, Caller, Node, Role};
 use tasuki_core::config::ClusterConfig;
 
 use crate::support::{

@@ -9,7 +9,7 @@ use std::{
     sync::Arc,
 };
 
-use tasuki::app::Node as _;
+use tasuki_app::Node as _;
 use tasuki_core::{
     ids::Lineage,
     reason::Reason,

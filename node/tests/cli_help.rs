@@ -1,7 +1,7 @@
 //! Golden text of the whole command-line help, so that every change shows in review.
 
 use clap::{Command, CommandFactory as _};
-use tasuki::cli::args::CommandLine;
+use tasuki_cli::args::CommandLine;
 
 use crate::support;
 

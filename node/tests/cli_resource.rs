@@ -9,8 +9,8 @@ use std::{
 };
 
 use async_trait::async_trait;
-use tasuki::app::{App, Node, Role, edits::NewObject};
 use tasuki_actors::handle::{Accepted, Event, NodeStatus, RegistryError};
+use tasuki_app::{App, Node, Role, edits::NewObject};
 use tasuki_core::{
     config::Cardinality,
     ids::Revision,
@@ -336,7 +336,7 @@ impl Node for Raced {
 async fn r12_an_edit_of_an_older_configuration_is_refused() {
     let node = Arc::new(Raced(FakeNode::new(engine(), true), AtomicBool::new(false)));
     let app = App::new(node.clone(), Arc::new(FakeFleet(willing())), Arc::new(NoAuthority), "/".into());
-    let admin = tasuki::app::Caller { name: "aoi".into(), role: Role::Admin };
+    let admin = tasuki_app::Caller { name: "aoi".into(), role: Role::Admin };
     let new = || NewObject {
         name: "api".into(),
         attributes: vec![("start".into(), "/bin/true".into())],
@@ -353,7 +353,7 @@ async fn r12_an_edit_of_an_older_configuration_is_refused() {
 #[tokio::test]
 async fn each_role_may_do_what_it_should() {
     let app = app(FakeNode::new(engine(), true), willing());
-    let may = |role| tasuki::app::Caller { name: "mei".into(), role };
+    let may = |role| tasuki_app::Caller { name: "mei".into(), role };
     let viewer = may(Role::Viewer);
     assert!(app.resource_status(&viewer, None).is_ok() && app.pool_status(&viewer, None).is_ok());
     let denied = app.resource_stop(&viewer, &"db".into(), None, false).await.unwrap_err();
@@ -371,7 +371,7 @@ async fn each_role_may_do_what_it_should() {
         assert_eq!(denied.code(), "TSK-1630", "{denied}");
     }
     // A server asks for the administrator who adds one.
-    let (server, many) = (tasuki::app::Caller::server(&"lala".into()), vec!["/dev/sdz".into(); 17]);
+    let (server, many) = (tasuki_app::Caller::server(&"lala".into()), vec!["/dev/sdz".into(); 17]);
     assert!(app.vote_check_here(&server, &many[..16]).await.is_ok());
     assert_eq!(app.vote_check_here(&may(Role::Admin), &many).await.unwrap_err().code(), "TSK-1601");
 }

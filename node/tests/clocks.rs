@@ -9,7 +9,7 @@ use std::{
 };
 
 use async_trait::async_trait;
-use tasuki::app::{App, Caller, Fleet, Role, clocks::Seen, ports::WallClock};
+use tasuki_app::{App, Caller, Fleet, Role, clocks::Seen, ports::WallClock};
 use tasuki_core::{ids::ServerName, wall_clock::RATE};
 use tokio::time::{Instant, sleep};
 
@@ -49,7 +49,7 @@ impl Fleet for Lala {
         _: u16,
         _: &str,
         _: tasuki_core::ids::Revision,
-    ) -> Result<tasuki::app::ports::LocalCheck, String> {
+    ) -> Result<tasuki_app::ports::LocalCheck, String> {
         Err("it is not asked".to_owned())
     }
 

@@ -2,16 +2,13 @@
 
 use std::path::Path;
 
-use tasuki::{
-    app::{
-        AppError, Role,
-        config::{Push, PushResult, ServerPush},
-        consequences::Consequence,
-        error::{Exit, Kind},
-        explain::explain,
-        status, times,
-    },
-    edge::grpc::convert::{Malformed, OnWire},
+use tasuki_app::{
+    AppError, Role,
+    config::{Push, PushResult, ServerPush},
+    consequences::Consequence,
+    error::{Exit, Kind},
+    explain::explain,
+    status, times,
 };
 use tasuki_core::{
     group::changes::ResourceChange,
@@ -24,6 +21,7 @@ use tasuki_core::{
     },
 };
 use tasuki_proto::v1 as wire;
+use tasuki_rpc::server::convert::{Malformed, OnWire};
 
 /// Converts to the wire type `M` and back.
 fn there_and_back<M, T: OnWire<M>>(value: T) -> Result<T, Malformed> {

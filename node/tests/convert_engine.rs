@@ -3,21 +3,19 @@
 
 use std::path::Path;
 
-use tasuki::{
-    app::{
-        AppError, Caller, Role,
-        edits::NewAttribute,
-        pools,
-        resources::{Acted, ResourceError, view as resources},
-        status,
-    },
-    edge::grpc::convert::{Malformed, OnWire},
+use tasuki_app::{
+    AppError, Caller, Role,
+    edits::NewAttribute,
+    pools,
+    resources::{Acted, ResourceError, view as resources},
+    status,
 };
 use tasuki_core::{
     ids::Revision,
     registry::state::{GroupState, MonitorState, ResourceState},
 };
 use tasuki_proto::v1 as wire;
+use tasuki_rpc::server::convert::{Malformed, OnWire};
 
 /// Converts to the wire type `M` and back.
 fn there_and_back<M, T: OnWire<M>>(value: T) -> Result<T, Malformed> {

@@ -4,7 +4,8 @@
 
 use std::{collections::BTreeMap, env, fmt::Write as _, fs, path::PathBuf};
 
-use tasuki::{app::intentions, edge::grpc::calls};
+use tasuki_app::intentions;
+use tasuki_rpc::server::calls;
 
 use crate::grpc::{
     errors,

@@ -3,11 +3,10 @@
 
 use std::{net::SocketAddr, time::Duration};
 
-use tasuki::{
-    edge::grpc::{bind_tcp, routes, serve_tcp},
-    identity::{Identity, Role, create_cluster},
-};
 use tasuki_core::registry::{Author, Command};
+use tasuki_identity::{Identity, Role, create_cluster};
+use tasuki_net::listen::{bind_tcp, serve_tcp};
+use tasuki_rpc::server::routes;
 use tokio_util::sync::CancellationToken;
 use tonic::{
     Code,

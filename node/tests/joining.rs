@@ -11,20 +11,18 @@ use std::{
 };
 
 use async_trait::async_trait;
-use tasuki::{
-    app::{App, AppError, Caller, Node, Role, joins::Admission},
-    client::Joining,
-    edge::grpc::{bind_tcp, routes, serve_tcp},
-    identity::{Identity, KeyRequest, Token, create_cluster},
-};
 use tasuki_actors::handle::{Accepted, Event, NodeStatus, RegistryError};
+use tasuki_app::{App, AppError, Caller, Node, Role, joins::Admission};
 use tasuki_core::{
     ids::{RaftId, Revision, ServerName},
     membership::view::View,
     reason::Reason,
     registry::{Author, Command, Key, State},
 };
+use tasuki_identity::{Identity, KeyRequest, Token, create_cluster};
+use tasuki_net::listen::{bind_tcp, serve_tcp};
 use tasuki_proto::v1::{JoinRequest, join_client::JoinClient};
+use tasuki_rpc::{client::Joining, server::routes};
 use tempfile::TempDir;
 use tokio::sync::{broadcast, watch};
 use tokio_util::sync::CancellationToken;

@@ -6,7 +6,7 @@ use futures::{
     StreamExt as _,
     stream::{self, BoxStream},
 };
-use tasuki::app::{
+use tasuki_app::{
     App, Caller, Role,
     collected::{Found, Wanted},
     ports::Machine,

@@ -6,11 +6,11 @@ use nix::{
     mount::{MsFlags, mount},
     sched::{CloneFlags, unshare},
 };
-use tasuki::edge::names::{NameSettings, serve};
 use tasuki_core::{
     ids::Lineage,
     registry::{Author, Command as Change},
 };
+use tasuki_net::names::{NameSettings, serve};
 use tokio::{runtime::Builder, sync::watch, task::spawn_blocking};
 
 use crate::support::Registry;

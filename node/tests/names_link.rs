@@ -11,7 +11,7 @@ use std::{
 };
 
 use nix::sched::{CloneFlags, unshare};
-use tasuki::edge::names::{NameSettings, serve};
+use tasuki_net::names::{NameSettings, serve};
 use tokio::{runtime::Builder, sync::watch, task::spawn_blocking};
 
 use crate::names::registry;

@@ -1,7 +1,8 @@
 //! A node serves both versions of gRPC reflection, and health checks.
 
 use hyper_util::rt::TokioIo;
-use tasuki::edge::grpc::{bind_uds, routes, serve_uds};
+use tasuki_net::listen::{bind_uds, serve_uds};
+use tasuki_rpc::server::routes;
 use tokio::net::UnixStream;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::{Channel, Endpoint};

@@ -1,9 +1,7 @@
 //! Golden output for resources, types, pools and monitors.
 
-use tasuki::{
-    app::{Caller, Role, monitors, pools, resources::view as resources, status},
-    cli::{pool, render, type_},
-};
+use tasuki_app::{Caller, Role, monitors, pools, resources::view as resources, status};
+use tasuki_cli::{pool, type_};
 use tasuki_core::{
     config::{AttributeConfig, Value, ValueKind},
     ids::{Incarnation, ResourceName},
@@ -41,7 +39,7 @@ fn eventful() -> Registry {
 
 #[test]
 fn a_table_has_local_resources_by_server_and_others_by_number() {
-    let text = render::resources::table(&all(&eventful()));
+    let text = tasuki_render::resources::table(&all(&eventful()));
     golden("resource/table.txt", &(text.clone() + "\n"));
     let rules = text.lines().filter(|line| line.starts_with('-'));
     assert!(rules.clone().count() == 5 && rules.into_iter().all(|rule| rule.len() == 80), "{text}");
@@ -49,12 +47,12 @@ fn a_table_has_local_resources_by_server_and_others_by_number() {
 
 #[test]
 fn a_list_has_the_instances_side_by_side() {
-    golden("resource/list.txt", &(render::resources::list(&all(&eventful())) + "\n"));
+    golden("resource/list.txt", &(tasuki_render::resources::list(&all(&eventful())) + "\n"));
 }
 
 #[test]
 fn the_full_form_has_every_attribute_of_every_instance() {
-    golden("resource/full.txt", &(render::resources::full(&all(&eventful())) + "\n"));
+    golden("resource/full.txt", &(tasuki_render::resources::full(&all(&eventful())) + "\n"));
 }
 
 #[test]
@@ -122,7 +120,7 @@ fn what_a_lost_server_ran_is_offline_and_its_monitors_are_unknown() {
     registry.must(Author::Leader("kiki".into()), Some(Reason::LeaseRanOut { silent }), gone);
     let view = resources::one(&registry.0, &"db".into(), LATER).unwrap();
     assert_eq!(
-        render::resources::list(&[view]),
+        tasuki_render::resources::list(&[view]),
         "NAME=db\nTYPE=exec\nTARGET=ONLINE        , ONLINE\nSTATE=ONLINE on kiki, OFFLINE"
     );
     let ping =
@@ -183,8 +181,8 @@ fn monitors_are_shown_with_the_cluster_and_with_their_group() {
     };
     registry.must(Author::Server("kiki".into()), None, restart);
     let status = status::cluster(&registry.0, &view(&["lala"]), &node_status(&["kiki", "lala"]), true);
-    golden("status/monitors.txt", &render::monitors(&status.monitors, false));
-    assert!(render::cluster(&status, LATER, false).contains("192.0.2.1 does not answer"));
+    golden("status/monitors.txt", &tasuki_render::monitors(&status.monitors, false));
+    assert!(tasuki_render::cluster(&status, LATER, false).contains("192.0.2.1 does not answer"));
     let web = status::group_with_monitors(&registry.0, &"web".into(), &registry.0.groups[&"web".into()]);
-    golden("status/group_with_monitors.txt", &render::group(&web, LATER, false));
+    golden("status/group_with_monitors.txt", &tasuki_render::group(&web, LATER, false));
 }

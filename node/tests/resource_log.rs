@@ -6,7 +6,7 @@ use std::{
 };
 
 use async_trait::async_trait;
-use tasuki::app::{
+use tasuki_app::{
     App, Caller, Role,
     ports::{Brought, ResourceCheck},
     resources::log::{Asked, Printed},

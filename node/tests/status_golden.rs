@@ -1,11 +1,9 @@
 //! Golden status output for the important situations.
 
 use proptest::prelude::*;
-use tasuki::{
-    app::{explain::explain, health::health, plan, status, times},
-    cli::{check, render},
-};
 use tasuki_actors::handle::{NodeStatus, TieBreakSeen};
+use tasuki_app::{explain::explain, health::health, plan, status, times};
+use tasuki_cli::check;
 use tasuki_core::{
     config::{GroupConfig, Role as MemberRole, TieBreak},
     ids::{Epoch, Incarnation, RaftId},
@@ -28,12 +26,16 @@ const NOW: WallTime = WallTime(AT.0 + 192_000);
 const ALL: [&str; 3] = ["kiki", "lala", "mimi"];
 
 fn picture(registry: &Registry, heard: &[&str], voters: &[&str], confirmed: bool) -> String {
-    render::cluster(&status::cluster(&registry.0, &view(heard), &node_status(voters), confirmed), NOW, false)
+    tasuki_render::cluster(
+        &status::cluster(&registry.0, &view(heard), &node_status(voters), confirmed),
+        NOW,
+        false,
+    )
 }
 
 fn explained(registry: &Registry) -> String {
     let explanation = explain(&registry.0, &"web".into());
-    explanation.map_or_else(|error| error.to_string(), |e| render::explanation(&e, NOW, false))
+    explanation.map_or_else(|error| error.to_string(), |e| tasuki_render::explanation(&e, NOW, false))
 }
 
 #[test]
@@ -121,7 +123,7 @@ fn a_server_with_a_bad_path_is_up_with_caution_and_late_beats_are_warned_of() {
     path.jitter = ms(41);
     path.tight = Some(TooTight { worst: ms(210), patience: ms(300), fits: ms(1400) });
     let value = status::cluster(&registry.0, &view, &node_status(&ALL), true);
-    golden("status/caution.txt", &render::cluster(&value, NOW, false));
+    golden("status/caution.txt", &tasuki_render::cluster(&value, NOW, false));
     assert!(value.servers.iter().map(|server| server.caution).eq([false, true, false]));
     let server = serde_json::to_value(&value.servers[1]).unwrap();
     assert_eq!(server["paths"][1]["state_for_ms"], 4000);
@@ -132,7 +134,7 @@ fn every_time_and_the_names_of_three_are_shown() {
     let mut settings = Registry::running().0.settings.unwrap().value;
     settings.timing.watchdog = std::time::Duration::from_secs(2);
     settings.timing.clock_margin = settings.timing.least_clock_margin();
-    golden("status/times.txt", &render::times::times(&times::times(&settings), false));
+    golden("status/times.txt", &tasuki_render::times::times(&times::times(&settings), false));
 }
 
 /// kiki and lala, with mimi as their witness.
@@ -170,7 +172,7 @@ fn a_witness_is_heard_or_not_and_never_down() {
             problem: problem.map(ToOwned::to_owned),
         };
         let node = NodeStatus { tie_break: Some(tie_break), ..node_status(&["kiki", "lala"]) };
-        render::cluster(&status::cluster(&registry.0, &view(&["lala"]), &node, true), NOW, false)
+        tasuki_render::cluster(&status::cluster(&registry.0, &view(&["lala"]), &node, true), NOW, false)
     };
     golden("status/witness_with_a_record.txt", &seen(None));
     let why = "the tie-break record cannot be reached: witness mimi does not answer within 250 ms";

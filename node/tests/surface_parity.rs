@@ -4,11 +4,9 @@ use std::collections::BTreeSet;
 
 use clap::CommandFactory as _;
 use prost::Message;
-use tasuki::{
-    app::intentions::{self, Intention},
-    cli::args::CommandLine,
-    edge::grpc::calls,
-};
+use tasuki_app::intentions::{self, Intention};
+use tasuki_cli::args::CommandLine;
+use tasuki_rpc::server::calls;
 
 /// Commands about local processes rather than a cluster.
 const OTHER_WORDS: &[&str] =

@@ -6,16 +6,14 @@ use axum::{
     body::{Body, to_bytes},
     http::{Request, Response, StatusCode},
 };
-use tasuki::{
-    app::{App, AppError, Caller, Node as _, Role, web::Door},
-    edge::web::{Web, WebSettings},
-    identity::{self, Identity, create_cluster},
-};
+use tasuki_app::{App, AppError, Caller, Node as _, Role, web::Door};
 use tasuki_core::{
     ids::{Fingerprint, Incarnation, ServerName},
     registry::{Author, Change, Command, access::Which},
     time::WallTime,
 };
+use tasuki_identity::{Identity, create_cluster};
+use tasuki_web::{Web, WebSettings};
 
 use crate::support::{self, FakeNode, Registry, app_of, engine};
 
@@ -80,7 +78,7 @@ impl Server {
     fn another(&self, name: &str) -> Self {
         let data = tempfile::tempdir().unwrap();
         let (server, token) = (ServerName::new(name), self.identity.new_token().unwrap());
-        let request = identity::KeyRequest::new(data.path(), &server).unwrap();
+        let request = tasuki_identity::KeyRequest::new(data.path(), &server).unwrap();
         let raft_id = self.app.applied().presence(&server).unwrap().raft_id;
         let welcome =
             self.identity.issue_server(&server, raft_id, &[], &request.public_key(), Incarnation(0)).unwrap();
@@ -407,13 +405,13 @@ async fn a_session_counts_on_every_member_and_ends_with_the_certificate() {
     let lala = kiki.another("lala");
     let (issued, until) = kiki
         .identity
-        .issue_operator("aoi", identity::Role::Operator, std::time::Duration::from_secs(3600))
+        .issue_operator("aoi", tasuki_identity::Role::Operator, std::time::Duration::from_secs(3600))
         .unwrap();
     let key = issued.fingerprint().unwrap();
     let note = Command::IssueCertificate {
         key: key.clone(),
         name: "aoi".into(),
-        role: identity::Role::Operator,
+        role: tasuki_identity::Role::Operator,
         until,
     };
     kiki.node.propose(Author::Operator("root".into()), note, None, Vec::new()).await.unwrap();

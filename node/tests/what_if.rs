@@ -12,19 +12,16 @@ use std::{
 };
 
 use async_trait::async_trait;
-use tasuki::{
-    app::{
-        App, Node,
-        plan::{self, Supposed},
-        ports::LocalCheck,
-    },
-    cli::{history, plan as render},
-    edge::grpc::{bind_uds, routes, serve_uds},
-};
 use tasuki_actors::{
     handle::{Accepted, Event, NodeStatus, RegistryError},
     journal::Journal,
 };
+use tasuki_app::{
+    App, Node,
+    plan::{self, Supposed},
+    ports::LocalCheck,
+};
+use tasuki_cli::{history, plan as render};
 use tasuki_core::{
     config::{FloatingIpConfig, ResourceConfig, ResourceKind},
     ids::{Revision, ServerName},
@@ -36,6 +33,8 @@ use tasuki_core::{
     reason::Reason,
     registry::{Author, Command as Registered, Item, Key, State, level, state::Facts},
 };
+use tasuki_net::listen::{bind_uds, serve_uds};
+use tasuki_rpc::server::routes;
 use tokio::sync::{broadcast, watch};
 use tokio_util::sync::CancellationToken;
 

@@ -10,17 +10,16 @@ use std::{
     time::{Duration, Instant},
 };
 
-use tasuki::{
-    app::{Authority as _, bootstrap::Bootstrap},
-    edge::{peer::Cuts, system::WitnessRegister},
-    identity::{Credentials, Identity, KeyRequest, Role, create_cluster, server_domain},
-};
+use tasuki::ports::WitnessRegister;
 use tasuki_actors::ports::{PeerAddress, RegisterError, Swap};
+use tasuki_app::{Authority as _, bootstrap::Bootstrap};
 use tasuki_core::{
     config::ClusterConfig,
     ids::{Incarnation, RaftId},
     membership::tie_break::{Mode, Record},
 };
+use tasuki_identity::{Credentials, Identity, KeyRequest, Role, create_cluster, server_domain};
+use tasuki_net::peer::Cuts;
 use tasuki_proto::v1::{self as wire, tie_break_client::TieBreakClient};
 use tempfile::TempDir;
 use tonic::transport::Endpoint;

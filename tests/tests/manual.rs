@@ -7,7 +7,7 @@ use std::{
 };
 
 use clap::{Arg, Command, CommandFactory as _};
-use tasuki::cli::args::CommandLine;
+use tasuki_cli::args::CommandLine;
 
 const MAX_LINES: usize = 300;
 

@@ -10,12 +10,12 @@ use std::{
 };
 
 use serde_json::Value;
-use tasuki::identity::{Identity, NextKey};
 use tasuki_core::{
     ids::{Incarnation, Lineage, ServerName},
     registry::{Author, Command, Level, Proposal, Reply, State, apply, level::Spoken},
     time::WallTime,
 };
+use tasuki_identity::{Identity, NextKey};
 use tasuki_tests::{
     client::{Client, Pace},
     hosts::{LIMIT, await_true},

@@ -11,7 +11,7 @@ use prost_types::{
     DescriptorProto, FieldDescriptorProto, FileDescriptorSet,
     field_descriptor_proto::{Label, Type},
 };
-use tasuki::cli::args::CommandLine;
+use tasuki_cli::args::CommandLine;
 use tasuki_config::Code;
 
 /// The suffix of a required entry.

@@ -6,6 +6,7 @@ mod error_pages;
 mod manual;
 mod nothing_left_out;
 mod promises;
+mod public_paths;
 mod registry_words;
 mod safety_rules;
 mod script_templates;

@@ -6,7 +6,7 @@ use std::{
     process::Command,
 };
 
-use tasuki::app::clocks::ServerClock;
+use tasuki_app::clocks::ServerClock;
 use tasuki_core::wall_clock::RATE;
 use tasuki_tests::{
     hosts::program,

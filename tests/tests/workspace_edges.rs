@@ -17,6 +17,20 @@ use crate::workspace::{Dependency, Package, Target, packages};
 /// Crates whose external dependencies are restricted too.
 const NARROW: [&str; 4] = ["tasuki-config", "tasuki-core", "tasuki-proto", "tasuki-system"];
 
+/// The crates that the program `tasuki` is layered into.
+const LAYERS: [&str; 8] = ["identity", "net", "app", "agents", "render", "rpc", "web", "cli"];
+/// The crates that may use tonic and prost.
+const WITH_GRPC: [&str; 8] = [
+    "tasuki",
+    "tasuki-app",
+    "tasuki-identity",
+    "tasuki-net",
+    "tasuki-proto",
+    "tasuki-rpc",
+    "tasuki-tests",
+    "tasuki-web",
+];
+
 fn names<'a>(package: &'a Package, kinds: &[Option<&str>]) -> BTreeSet<&'a str> {
     let wanted = |dependency: &&Dependency| kinds.contains(&dependency.kind.as_deref());
     package.dependencies.iter().filter(wanted).map(|dependency| dependency.name.as_str()).collect()
@@ -56,15 +70,28 @@ fn the_core_stays_pure_and_no_arrow_points_up() {
     let every = [None, Some("build"), Some("dev")];
     for package in &packages {
         let inside: BTreeSet<&str> = names(package, &every).intersection(&ours).copied().collect();
+        let uses_at_most = |allowed: &[&str]| {
+            let layers = inside.iter().filter_map(|name| name.strip_prefix("tasuki-"));
+            let wrong: Vec<_> =
+                layers.filter(|name| LAYERS.contains(name) && !allowed.contains(name)).collect();
+            assert!(wrong.is_empty(), "{} must not depend on {wrong:?}", package.name);
+        };
         match package.name.as_str() {
             "tasuki-core" | "tasuki-proto" => assert!(inside.is_empty(), "{}: {inside:?}", package.name),
             "tasuki-storage" | "tasuki-system" => {
                 assert_eq!(inside, BTreeSet::from(["tasuki-core"]), "{}", package.name);
             }
-            "tasuki-looks" => assert_eq!(inside, BTreeSet::from(["tasuki-core", "tasuki-system"])),
+            "tasuki-probes" => assert_eq!(inside, BTreeSet::from(["tasuki-core", "tasuki-system"])),
             // Each kind of monitor is described in the crate that implements it.
-            "tasuki-config" => assert_eq!(inside, BTreeSet::from(["tasuki-core", "tasuki-looks"])),
+            "tasuki-config" => assert_eq!(inside, BTreeSet::from(["tasuki-core", "tasuki-probes"])),
             "tasuki-actors" => assert_eq!(inside, BTreeSet::from(["tasuki-core", "tasuki-storage"])),
+            "tasuki-looks" => assert_eq!(inside, BTreeSet::from(["tasuki-probes"])),
+            "tasuki-identity" => uses_at_most(&[]),
+            "tasuki-net" | "tasuki-app" => uses_at_most(&["identity"]),
+            "tasuki-agents" | "tasuki-render" => uses_at_most(&["app"]),
+            "tasuki-rpc" => uses_at_most(&["app", "net", "identity"]),
+            "tasuki-web" => uses_at_most(&["app", "render", "net", "identity"]),
+            "tasuki-cli" => uses_at_most(&["app", "rpc", "render", "identity"]),
             "tasuki" => assert!(!inside.contains("tasuki-tests")),
             "tasuki-volume" => {
                 // It depends on itself to enable mutations in its tests.
@@ -81,11 +108,11 @@ fn the_core_stays_pure_and_no_arrow_points_up() {
             "base2histogram" => assert!(names(package, &every).is_empty(), "it does nothing"),
             other => panic!("{other} has no place in this list"),
         }
-        if package.name != "tasuki-proto" && package.name != "tasuki" && package.name != "tasuki-tests" {
+        if !WITH_GRPC.contains(&package.name.as_str()) {
             let all = names(package, &every);
             let wire: Vec<&&str> =
                 all.iter().filter(|n| n.starts_with("tonic") || n.starts_with("prost")).collect();
-            assert!(wire.is_empty(), "{}: generated types stop at node/src/edge: {wire:?}", package.name);
+            assert!(wire.is_empty(), "{} must not use {wire:?}", package.name);
         }
         if package.name != "tasuki-actors" {
             assert!(!names(package, &every).contains("ractor"), "{}: actors are in one crate", package.name);

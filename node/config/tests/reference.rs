@@ -15,7 +15,7 @@ use tasuki_core::{
     config::Value,
     types::{AttributeKind, BuiltIn, Preset, ResourceType, TYPES, find},
 };
-use tasuki_looks::{LOOKS, Look};
+use tasuki_probes::{LOOKS, Look};
 
 const BEGINNING: &str = r#"# Configuration reference
 

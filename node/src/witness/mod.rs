@@ -11,10 +11,7 @@
 //! | `register`, `voter` | serve one cluster in that role |
 //! | `machine` | stubs for a server's guard, resources and probes |
 
-mod error;
-mod folder;
 mod machine;
-mod record;
 mod register;
 mod voter;
 
@@ -32,11 +29,8 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-pub use self::{
-    error::WitnessError,
-    folder::{DEFAULT_FOLDER, Membership, WitnessFolder},
-    record::RecordFile,
-};
+#[doc(hidden)]
+pub use crate::compat::witness_paths::*;
 
 /// How often the directory is scanned for added or removed clusters.
 const LOOK: Duration = Duration::from_secs(1);

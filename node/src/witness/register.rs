@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
+use tasuki_app::local::witness::{Membership, RecordFile, WitnessError};
+use tasuki_net::listen::{bind_tcp, serve_tcp};
+use tasuki_rpc::server::tie_break::tie_break_service;
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 
-use super::{End, Membership, RecordFile, WitnessError};
-use crate::{
-    edge::grpc::{bind_tcp, serve_tcp, tie_break::tie_break_service},
-    renewal::Renewal,
-};
+use super::End;
+use crate::renewal::Renewal;
 
 pub(super) async fn serve(membership: &Membership, stop: CancellationToken) -> Result<End, WitnessError> {
     let identity = &membership.identity;

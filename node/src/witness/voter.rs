@@ -4,21 +4,20 @@
 use std::{fs, sync::Arc};
 
 use tasuki_actors::{NodeHandle, NodeOptions, ports::Ports};
+use tasuki_app::{
+    bootstrap::Bootstrap,
+    local::witness::{Membership, WitnessError},
+};
+use tasuki_identity::next_incarnation;
+use tasuki_net::{
+    listen::{bind_tcp, serve_tcp},
+    peer::{Cuts, GrpcPeers, PeerSettings, UdpLinks, peer_service},
+};
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 
-use super::{End, Membership, WitnessError, machine::NoMachine};
-use crate::{
-    app::bootstrap::Bootstrap,
-    edge::{
-        grpc::{bind_tcp, serve_tcp},
-        peer::{Cuts, GrpcPeers, PeerSettings, UdpLinks, peer_service},
-        system::SystemClock,
-    },
-    identity::next_incarnation,
-    level,
-    renewal::Renewal,
-};
+use super::{End, machine::NoMachine};
+use crate::{level, ports::SystemClock, renewal::Renewal};
 
 pub(super) async fn serve(membership: Membership, stop: CancellationToken) -> Result<End, WitnessError> {
     let Membership { folder, identity, bootstrap } = &membership;

@@ -12,8 +12,9 @@ use nix::{
     mount::{MsFlags, mount},
     sched::{CloneFlags, unshare},
 };
-use tasuki::{app::ports::ResourceCheck, edge::system::SystemAgent};
 use tasuki_actors::ports::{AgentError, Probe, Reload, ResourceAgent as _, ResourceOrder};
+use tasuki_agents::SystemAgent;
+use tasuki_app::ports::ResourceCheck;
 use tasuki_core::{
     config::{AtLeaseEnd, GroupConfig, ResourceKind, TypedConfig, Value},
     ids::{BootId, Epoch, GroupName},

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fmt::Write as _};
 
-use tasuki::app::{AppError, Role, error::Kind};
+use tasuki_app::{AppError, Role, error::Kind};
 use tasuki_core::{
     ids::Revision,
     registry::{Key, Refusal, command::TokenRefusal},

@@ -14,14 +14,11 @@ use std::{
 };
 
 use async_trait::async_trait;
-use tasuki::{
-    app::{App, AppError, Authority, Fleet, Node, ports::LocalCheck},
-    identity::{Identity, Token, Welcome},
-};
 use tasuki_actors::{
     handle::{Accepted, Event, NodeStatus, RaftStatus, RegistryError},
     supervise::{Life, TreeNode},
 };
+use tasuki_app::{App, AppError, Authority, Fleet, Node, ports::LocalCheck};
 use tasuki_core::{
     config::{
         Automatic, ClusterConfig, ClusterSettings, ExecConfig, FinalAction, GroupConfig, HeartbeatPath,
@@ -41,6 +38,7 @@ use tasuki_core::{
     },
     time::{Timestamp, WallTime},
 };
+use tasuki_identity::{Identity, Token, Welcome};
 use tokio::sync::{broadcast, watch};
 
 /// When everything happens in these tests.
@@ -401,7 +399,7 @@ impl Node for FakeNode {
             let now = registry.0.revision_of(&key);
             return Err(tasuki_core::registry::Refusal::MovedOn { key, then, now }.into());
         }
-        let accepted = registry.command(author, tasuki::app::wall_now(), reason, command)?;
+        let accepted = registry.command(author, tasuki_app::wall_now(), reason, command)?;
         if self.obliging {
             Self::oblige(&mut registry);
         }

@@ -6,11 +6,10 @@ use std::{
     process::{Command, Stdio},
 };
 
-use tasuki::{
-    app::{App, ports::LocalCheck},
-    edge::grpc::{bind_uds, routes, serve_uds},
-};
+use tasuki_app::{App, ports::LocalCheck};
 use tasuki_core::ids::{Lineage, Revision};
+use tasuki_net::listen::{bind_uds, serve_uds};
+use tasuki_rpc::server::routes;
 use tokio_util::sync::CancellationToken;
 
 /// The binary's exit code and output.

@@ -11,14 +11,12 @@ use std::{
 };
 
 use bytes::Bytes;
-use tasuki::{
-    edge::peer::{Acceptor, Arrived, Cuts, MirrorDialer, MirrorDoor, StreamSettings},
-    identity::{Identity, KeyRequest, create_cluster},
-};
 use tasuki_core::{
     ids::{Epoch, Generation, Incarnation, Lineage, RaftId, ServerName, VolumeName},
     mirror::{geometry::Geometry, state::PeerMode},
 };
+use tasuki_identity::{Identity, KeyRequest, create_cluster};
+use tasuki_net::peer::{Acceptor, Arrived, Cuts, MirrorDialer, MirrorDoor, StreamSettings};
 use tasuki_storage::volume::{FileArea, Management, Owner};
 use tasuki_volume::{
     block::{BlockError, Door, Request},

@@ -4,7 +4,7 @@ use tasuki_core::{
     config::type_tree::{Scope, TypeTree},
     types::{OCF, TYPES, VIP},
 };
-use tasuki_looks::LOOKS;
+use tasuki_probes::LOOKS;
 
 use super::{Choice, Input};
 

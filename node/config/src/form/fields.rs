@@ -6,7 +6,7 @@ use tasuki_core::{
     ids::TypeName,
     types::{self, AttributeKind, BuiltIn, MIRROR_DISK, ROOT, ResourceType},
 };
-use tasuki_looks::look;
+use tasuki_probes::look;
 
 use super::{
     Choice, Input, Part, Place, Written,

@@ -31,7 +31,7 @@ use tasuki_core::{
     config::{FinalAction, MonitorTiming, TypedConfig},
     types::FLOATING_IP,
 };
-use tasuki_looks::{LOOKS, Look};
+use tasuki_probes::{LOOKS, Look};
 use toml::{Spanned, de::DeValue};
 
 use crate::{

@@ -46,7 +46,7 @@ pub(super) fn sheet(name: &MonitorName, monitor: &MonitorConfig) -> Sheet {
             }
         }
         MonitorKind::Look(what) => {
-            let look = tasuki_looks::look(what.name.as_str());
+            let look = tasuki_probes::look(what.name.as_str());
             typed::write(&mut sheet, look.map(|look| look.keys).unwrap_or_default(), what);
         }
     }

@@ -1,0 +1,208 @@
+//! The shared disk agent: checks and mounts the file system, and unmounts it before another server takes
+//! over.
+//!
+//! A record is written before any change. A mount outlives the node and is adopted by the next one.
+
+use std::{
+    collections::BTreeMap,
+    fs, io,
+    os::unix::fs::FileTypeExt as _,
+    path::{Path, PathBuf},
+    sync::{Mutex, PoisonError},
+    time::Duration,
+};
+
+use async_trait::async_trait;
+use serde::{Deserialize, Serialize};
+use tasuki_actors::ports::{AgentError, Probe, ResourceOrder};
+use tasuki_core::{
+    config::{MountUsers, ResourceKind, TypedConfig},
+    ids::{BootId, GroupName, ResourceName},
+};
+use tasuki_system::{confinement::Confinement, layout::Layout, records::Records};
+use tokio::{
+    sync::oneshot,
+    task::AbortHandle,
+    time::{Instant, timeout_at},
+};
+
+use super::{Agent, Name, mirror_disk::CLOSE_WITHIN, not_mine, record_error};
+use crate::mounted::{Mounts, failed, filesystem, mounts};
+
+/// Polling interval of the mount watch.
+const LOOK_EVERY: Duration = Duration::from_secs(2);
+/// Time allowed for undoing a failed start.
+const UNDO_WITHIN: Duration = Duration::from_secs(10);
+
+/// The record of a mount, written before mounting.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Held {
+    device: PathBuf,
+    mount: PathBuf,
+}
+
+/// The shared disks of this server.
+#[derive(Debug)]
+pub(super) struct SharedDisks {
+    records: Records<Held>,
+    mounts: Mounts,
+    /// The watch task of each mount.
+    watches: Mutex<BTreeMap<Name, AbortHandle>>,
+}
+
+impl SharedDisks {
+    pub(super) fn new(layout: &Layout, boot: BootId) -> Self {
+        let records = Records::new(layout.records_of("disk"), boot);
+        let mounts = Mounts::new(Confinement::inherited(layout));
+        Self { records, mounts, watches: Mutex::default() }
+    }
+
+    fn held(&self, group: &GroupName, resource: &ResourceName) -> Result<Option<Held>, AgentError> {
+        let record = self.records.read(group, resource).map_err(record_error)?;
+        Ok(record.map(|record| record.content))
+    }
+
+    /// Resolves when the disk is unmounted outside the cluster.
+    fn watch(&self, order: &ResourceOrder, held: Held) -> oneshot::Receiver<String> {
+        let (tell, ended) = oneshot::channel();
+        let looks = tokio::spawn(async move {
+            while is_mounted(&held).unwrap_or(true) {
+                tokio::time::sleep(LOOK_EVERY).await;
+            }
+            let Held { device, mount } = held;
+            let _nobody_may_care =
+                tell.send(format!("{} is not mounted at {} any more", device.display(), mount.display()));
+        });
+        self.replace_watch(&order.group, &order.resource, Some(looks.abort_handle()));
+        ended
+    }
+
+    fn replace_watch(&self, group: &GroupName, resource: &ResourceName, watch: Option<AbortHandle>) {
+        let mut watches = self.watches.lock().unwrap_or_else(PoisonError::into_inner);
+        let name = (group.clone(), resource.clone());
+        let before = match watch {
+            Some(watch) => watches.insert(name, watch),
+            None => watches.remove(&name),
+        };
+        before.iter().for_each(AbortHandle::abort);
+    }
+
+    async fn bring_up(
+        &self,
+        order: &ResourceOrder,
+        typed: &TypedConfig,
+        held: &Held,
+    ) -> Result<(), AgentError> {
+        let device = held.device.clone();
+        let is_device = tokio::task::spawn_blocking(move || is_block_device(&device));
+        is_device.await.map_err(|error| failed("TSK-1813", error))?.map_err(|why| failed("TSK-1813", why))?;
+        let name = typed.text("filesystem");
+        if typed.flag("fsck") {
+            filesystem::check(name, &held.device).await.map_err(|why| failed("TSK-1812", why))?;
+        }
+        let options = typed.names("mount_options").map(str::to_owned).collect();
+        self.mounts.mount(&order.resource, &held.device, &held.mount, name, options).await
+    }
+
+    /// Unmounts the recorded mount.
+    async fn take_off(
+        &self,
+        group: &GroupName,
+        resource: &ResourceName,
+        until: Instant,
+        users: MountUsers,
+        remarks: &mut Vec<String>,
+    ) -> Result<(), AgentError> {
+        self.replace_watch(group, resource, None);
+        let Some(Held { device, mount }) = self.held(group, resource)? else { return Ok(()) };
+        let _not_mounted_meanwhile = self.mounts.settled(resource, &mount, until).await?;
+        self.mounts.unmount(group, (&device, &mount), until, users, remarks).await?;
+        self.records.remove(group, resource).map_err(record_error)
+    }
+}
+
+#[async_trait]
+impl Agent for SharedDisks {
+    async fn start(
+        &self,
+        order: &ResourceOrder,
+        remarks: &mut Vec<String>,
+    ) -> Result<Option<oneshot::Receiver<String>>, AgentError> {
+        let (typed, wanted) = disk(order)?;
+        let limit = typed.time("start_timeout");
+        let until = Instant::now() + limit;
+        if let Some(held) = self.held(&order.group, &order.resource)? {
+            if held == wanted && is_mounted(&held).map_err(|error| failed("TSK-1813", error))? {
+                return Ok(Some(self.watch(order, held)));
+            }
+            // The configuration has changed, or an earlier start was cancelled.
+            self.take_off(&order.group, &order.resource, until, MountUsers::End, remarks).await?;
+        }
+        self.records
+            .write(&order.group, &order.resource, order.epoch, wanted.clone())
+            .map_err(record_error)?;
+        let up = timeout_at(until, self.bring_up(order, typed, &wanted)).await.unwrap_or_else(|_| {
+            Err(AgentError::Timeout {
+                what: format!("TSK-1813: check or mount of disk {}", order.resource),
+                limit,
+            })
+        });
+        if let Err(error) = up {
+            let until = Instant::now() + UNDO_WITHIN;
+            let undone = self.take_off(&order.group, &order.resource, until, MountUsers::End, remarks).await;
+            if let Err(error) = undone {
+                tracing::warn!(resource = %order.resource, %error, "the disk may still be mounted after its failed start");
+            }
+            return Err(error);
+        }
+        Ok(Some(self.watch(order, wanted)))
+    }
+
+    async fn stop(&self, order: &ResourceOrder, remarks: &mut Vec<String>) -> Result<(), AgentError> {
+        let (typed, _) = disk(order)?;
+        let users = if typed.text("mount_users") == "wait" { MountUsers::Wait } else { MountUsers::End };
+        let until = Instant::now() + typed.time("stop_timeout");
+        self.take_off(&order.group, &order.resource, until, users, remarks).await
+    }
+
+    async fn probe(&self, order: &ResourceOrder) -> Result<Probe, AgentError> {
+        let Some(held) = self.held(&order.group, &order.resource)? else { return Ok(Probe::Stopped) };
+        let up = is_mounted(&held).map_err(|error| failed("TSK-1813", error))?;
+        Ok(if up { Probe::Running(Some(self.watch(order, held))) } else { Probe::Stopped })
+    }
+
+    async fn running(&self) -> Result<Vec<Name>, AgentError> {
+        let mut all = self.records.all().map_err(record_error)?;
+        // An unknown state counts as running.
+        all.retain(|record| is_mounted(&record.content).unwrap_or(true));
+        Ok(all.into_iter().map(|record| (record.group, record.resource)).collect())
+    }
+
+    async fn clean(&self, group: &GroupName, resource: &ResourceName) -> Result<(), AgentError> {
+        let until = Instant::now() + CLOSE_WITHIN;
+        self.take_off(group, resource, until, MountUsers::End, &mut Vec::new()).await
+    }
+}
+
+fn disk(order: &ResourceOrder) -> Result<(&TypedConfig, Held), AgentError> {
+    let ResourceKind::Typed(typed) = &order.kind else { return Err(not_mine(order)) };
+    let (Some(device), Some(mount)) = (typed.path("device"), typed.path("mount")) else {
+        return Err(not_mine(order));
+    };
+    Ok((typed, Held { device: device.to_owned(), mount: mount.to_owned() }))
+}
+
+fn is_mounted(held: &Held) -> io::Result<bool> {
+    Ok(mounts::at(&held.mount)?.as_ref() == Some(&held.device))
+}
+
+fn is_block_device(device: &Path) -> Result<(), String> {
+    match fs::metadata(device) {
+        Ok(file) if file.file_type().is_block_device() => Ok(()),
+        Ok(_) => Err(format!("{} is not a block device", device.display())),
+        Err(error) => Err(format!("{} cannot be used: {error}", device.display())),
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,138 @@
+//! Checks at `config push` for anything in a configuration that can never work on this server, so that it is
+//! not first discovered during a failover. Transient problems, such as a link that is down, are awaited at
+//! the start instead.
+
+use std::{collections::BTreeMap, net::IpAddr, path::Path};
+
+use nix::unistd::User;
+use tasuki_app::ports::Brought;
+use tasuki_core::config::ResourceKind;
+use tasuki_system::address::{self, AddressError, DeviceState};
+
+use super::floating_ip::spec;
+
+/// One message per problem. `ours` are the floating addresses that this server holds.
+pub(super) fn lacks(brought: &Brought, ours: &[IpAddr]) -> Vec<String> {
+    let mut found: Vec<String> = brought.addresses.iter().filter_map(|own| lacks_own(*own)).collect();
+    found.extend(brought.lines.iter().filter_map(|line| lacks_line(line)));
+    let mut users = BTreeMap::new();
+    for (group, unit) in &brought.groups {
+        for (name, resource) in &unit.resources {
+            let lack = match &resource.kind {
+                ResourceKind::FloatingIp(config) if !ours.contains(&config.address) => {
+                    address::plan(&spec(config)).err().filter(stays).map(|error| error.with_remedy())
+                }
+                kind => kind.program_user().flatten().and_then(|user| {
+                    let known = users.entry(user).or_insert_with(|| is_known(user));
+                    (!*known).then(|| {
+                        format!("there is no user {user} (TSK-1016); create it here too, or correct `user`")
+                    })
+                }),
+            };
+            found.extend(lack.map(|why| format!("resource {name} (group {group}): {why}")));
+        }
+    }
+    found
+}
+
+/// Whether the error is permanent on this server as it is configured.
+fn stays(error: &AddressError) -> bool {
+    match error {
+        AddressError::NoInterface { .. }
+        | AddressError::AlreadyConfigured { .. }
+        | AddressError::Unsuitable { .. } => true,
+        AddressError::DeviceUnusable { state, .. } => *state == DeviceState::Missing,
+        AddressError::Duplicate { .. } | AddressError::NotPermitted { .. } | AddressError::Kernel { .. } => {
+            false
+        }
+    }
+}
+
+fn lacks_own(own: IpAddr) -> Option<String> {
+    matches!(address::home_of(own), Ok(None)).then(|| {
+        format!(
+            "no interface has {own}, which is configured as this server's own address (TSK-1116); add it there first, or \
+             correct it"
+        )
+    })
+}
+
+fn lacks_line(line: &Path) -> Option<String> {
+    (!line.exists()).then(|| {
+        format!(
+            "there is no {}, which is configured for heartbeats (TSK-1117); correct `device`",
+            line.display()
+        )
+    })
+}
+
+/// A failed lookup does not count as a missing user.
+fn is_known(user: &str) -> bool {
+    !matches!(User::from_name(user), Ok(None))
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use tasuki_core::config::{ExecConfig, FloatingIpConfig, GroupConfig, ResourceConfig};
+
+    use super::*;
+
+    fn brought(kind: ResourceKind) -> Brought {
+        let resources = [("it".into(), ResourceConfig::of(kind))].into();
+        let group = GroupConfig { resources, ..GroupConfig::default() };
+        Brought { groups: [("web".into(), group)].into(), ..Brought::default() }
+    }
+
+    fn program(user: &str) -> ResourceKind {
+        ResourceKind::Exec(ExecConfig { user: Some(user.to_owned()), ..ExecConfig::of(vec!["x".to_owned()]) })
+    }
+
+    fn floating(address: &str, device: Option<&str>) -> ResourceKind {
+        ResourceKind::FloatingIp(FloatingIpConfig {
+            address: address.parse().unwrap(),
+            prefix: 24,
+            device: device.map(str::to_owned),
+            per_server: BTreeMap::new(),
+            extras: Default::default(),
+        })
+    }
+
+    #[test]
+    fn what_this_machine_has_is_enough() {
+        for kind in [program("root"), floating("127.0.0.77", None)] {
+            assert_eq!(lacks(&brought(kind), &[]), [""; 0]);
+        }
+        let own = Brought {
+            addresses: vec!["127.0.0.1".parse().unwrap()],
+            lines: vec!["/dev/null".into()],
+            ..Brought::default()
+        };
+        assert_eq!(lacks(&own, &[]), [""; 0]);
+    }
+
+    #[test]
+    fn what_it_lacks_is_named_with_what_to_do() {
+        let said = lacks(&brought(program("nobody-of-that-name")), &[]);
+        assert_eq!(
+            said,
+            [
+                "resource it (group web): there is no user nobody-of-that-name (TSK-1016); create it here too, or \
+              correct `user`"
+            ]
+        );
+        // TEST-NET-3: no machine has it.
+        let away = floating("203.0.113.77", Some("no-such-if"));
+        let said = lacks(&brought(away.clone()), &[]);
+        assert!(said[0].contains("TSK-1404") && said[0].contains("no-such-if does not exist"), "{said:?}");
+        assert_eq!(lacks(&brought(away), &["203.0.113.77".parse().unwrap()]), [""; 0], "it is held here");
+        let own = Brought {
+            addresses: vec!["203.0.113.1".parse().unwrap()],
+            lines: vec!["/dev/ttyNone".into()],
+            ..Brought::default()
+        };
+        let said = lacks(&own, &[]).join("\n");
+        assert!(said.contains("no interface has 203.0.113.1") && said.contains("no /dev/ttyNone"), "{said}");
+    }
+}

@@ -1,0 +1,331 @@
+//! Dispatches resource operations to the agent of each type. Each type has its own file, and a table-defined
+//! type (`tasuki_core::types`) also has a line in [`by_table`].
+
+mod disk;
+mod end_points;
+mod exec;
+mod fit;
+mod floating_ip;
+mod instance;
+mod leftovers;
+mod mirror_disk;
+pub mod mirror_mounts;
+mod mounted;
+mod network;
+mod ocf;
+pub mod ocf_catalog;
+mod promoted;
+mod route;
+mod script;
+mod systemd;
+mod tool;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt, io,
+    sync::{Mutex, PoisonError},
+    time::Duration,
+};
+
+use async_trait::async_trait;
+use tasuki_actors::ports::{AgentError, Probe, Reload, ResourceAgent, ResourceOrder};
+use tasuki_app::{
+    ports::{Brought, ResourceCheck},
+    types::AttributeView,
+};
+use tasuki_core::{
+    config::{GroupConfig, ResourceKind, TypedConfig},
+    ids::{BootId, Epoch, GroupName, ResourceName, TypeName},
+    registry::leftovers::Leftovers,
+    time::WallTime,
+    types::{NETWORK, OCF, PROMOTED, ROUTE, SCRIPT},
+};
+use tasuki_system::{address::Network, confinement::Confinement, exec::Launcher, layout::Layout};
+use tokio::{
+    sync::{oneshot, watch},
+    time::timeout,
+};
+
+use self::{
+    disk::SharedDisks, exec::Programs, floating_ip::Addresses, instance::Instances, leftovers::Blocked,
+    network::Networks, ocf::Agents, promoted::Promotions, route::Routes, script::ActionScripts,
+    systemd::Services,
+};
+use crate::{mirror_mounts::MirrorDisks, ocf_catalog::OcfAgents};
+
+/// Timeout of the check for missing prerequisites; a start would find them too.
+const LACKS_WITHIN: Duration = Duration::from_secs(3);
+
+/// Identifies a resource on this server.
+type Name = (GroupName, ResourceName);
+
+/// Starts and stops the resources of one type. The methods are documented at [`ResourceAgent`].
+#[async_trait]
+trait Agent: Send + Sync {
+    async fn start(
+        &self,
+        order: &ResourceOrder,
+        remarks: &mut Vec<String>,
+    ) -> Result<Option<oneshot::Receiver<String>>, AgentError>;
+    async fn stop(&self, order: &ResourceOrder, remarks: &mut Vec<String>) -> Result<(), AgentError>;
+    async fn probe(&self, order: &ResourceOrder) -> Result<Probe, AgentError>;
+    async fn reload(&self, _order: &ResourceOrder) -> Result<Reload, AgentError> {
+        Ok(Reload::NotTaken)
+    }
+    fn missing(&self, _order: &ResourceOrder) -> Option<watch::Receiver<Option<String>>> {
+        None
+    }
+    async fn running(&self) -> Result<Vec<Name>, AgentError>;
+    /// Stops a resource using only its record. Does nothing without one.
+    async fn clean(&self, group: &GroupName, resource: &ResourceName) -> Result<(), AgentError>;
+    /// Why this server could not run a table-defined resource, with remedies.
+    async fn unfit(&self, _typed: &TypedConfig) -> Vec<String> {
+        Vec::new()
+    }
+}
+
+/// The agents of the table-defined types.
+fn by_table(
+    layout: &Layout,
+    boot: &BootId,
+    launcher: &Launcher,
+    network: &Network,
+) -> [(&'static str, Box<dyn Agent>); 7] {
+    [
+        ("disk", Box::new(SharedDisks::new(layout, boot.clone()))),
+        ("systemd", Box::new(Services::new(layout, boot.clone()))),
+        (SCRIPT, Box::new(ActionScripts::new(layout, launcher.clone()))),
+        (OCF, Box::new(Agents::new(layout, boot, launcher.clone()))),
+        (PROMOTED, Box::new(Promotions::new(layout, boot, launcher.clone()))),
+        (NETWORK, Box::new(Networks::new(network.clone()))),
+        (ROUTE, Box::new(Routes::new(network.clone()))),
+    ]
+}
+
+/// Starts and stops resources on this server.
+pub struct SystemAgent {
+    programs: Programs,
+    addresses: Addresses,
+    disks: MirrorDisks,
+    network: Network,
+    by_table: BTreeMap<&'static str, Box<dyn Agent>>,
+    ocf: OcfAgents,
+    instances: Instances,
+    blocked: Blocked,
+    /// Warnings from starts and stops, until they are collected.
+    remarks: Mutex<BTreeMap<Name, Vec<String>>>,
+}
+
+impl fmt::Debug for SystemAgent {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SystemAgent").field("programs", &self.programs).finish_non_exhaustive()
+    }
+}
+
+impl SystemAgent {
+    /// Uses the runtime directory shared with the guard. A new owner of an address announces it for
+    /// `two_leases` (R39). Must be called within a tokio runtime.
+    #[must_use]
+    pub fn new(layout: Layout, boot: BootId, two_leases: Duration) -> Self {
+        let programs = Programs::new(layout.clone(), boot.clone());
+        let network = Network::follow();
+        Self {
+            by_table: by_table(&layout, &boot, &programs.launcher(), &network).into(),
+            addresses: Addresses::new(&layout, boot.clone(), network.clone(), two_leases),
+            network,
+            disks: MirrorDisks::new(&layout, boot.clone(), Confinement::inherited(&layout)),
+            ocf: OcfAgents::new(&layout),
+            instances: Instances::new(&layout, programs.launcher()),
+            blocked: Blocked::new(&layout, &boot),
+            programs,
+            remarks: Mutex::default(),
+        }
+    }
+
+    /// The mirrored disk agent, which must be connected to the node's mirrors after start-up.
+    #[must_use]
+    pub fn disks(&self) -> &MirrorDisks {
+        &self.disks
+    }
+
+    /// The watcher of the machine's network.
+    #[must_use]
+    pub fn network(&self) -> Network {
+        self.network.clone()
+    }
+
+    /// Called after a timing change.
+    pub fn set_two_leases(&self, two_leases: Duration) {
+        self.addresses.set_two_leases(two_leases);
+    }
+
+    fn of(&self, order: &ResourceOrder) -> Result<&dyn Agent, AgentError> {
+        match &order.kind {
+            ResourceKind::Exec(_) => Ok(&self.programs),
+            ResourceKind::FloatingIp(_) => Ok(&self.addresses),
+            ResourceKind::MirrorDisk(_) => Ok(&self.disks),
+            ResourceKind::Typed(_) => {
+                let agent = order.kind.resource_type().and_then(|of| self.by_table.get(of.name));
+                agent.map(|agent| &**agent).ok_or_else(|| not_mine(order))
+            }
+        }
+    }
+
+    fn all(&self) -> impl Iterator<Item = &dyn Agent> {
+        let own: [&dyn Agent; 3] = [&self.addresses, &self.programs, &self.disks];
+        own.into_iter().chain(self.by_table.values().map(|agent| &**agent))
+    }
+
+    fn remark(&self, order: &ResourceOrder, remarks: Vec<String>) {
+        if !remarks.is_empty() {
+            let mut all = self.remarks.lock().unwrap_or_else(PoisonError::into_inner);
+            all.entry((order.group.clone(), order.resource.clone())).or_default().extend(remarks);
+        }
+    }
+}
+
+#[async_trait]
+impl ResourceAgent for SystemAgent {
+    async fn start(&self, order: &ResourceOrder) -> Result<Option<oneshot::Receiver<String>>, AgentError> {
+        let mut remarks = Vec::new();
+        let started = self.of(order)?.start(order, &mut remarks).await;
+        self.remark(order, remarks);
+        started
+    }
+
+    async fn stop(&self, order: &ResourceOrder) -> Result<(), AgentError> {
+        let mut remarks = Vec::new();
+        let stopped = self.of(order)?.stop(order, &mut remarks).await;
+        self.remark(order, remarks);
+        stopped
+    }
+
+    fn remarks(&self, group: &GroupName, resource: &ResourceName) -> Vec<String> {
+        let mut all = self.remarks.lock().unwrap_or_else(PoisonError::into_inner);
+        all.remove(&(group.clone(), resource.clone())).unwrap_or_default()
+    }
+
+    fn missing(&self, order: &ResourceOrder) -> Option<watch::Receiver<Option<String>>> {
+        self.of(order).ok()?.missing(order)
+    }
+
+    async fn probe(&self, order: &ResourceOrder) -> Result<Probe, AgentError> {
+        self.of(order)?.probe(order).await
+    }
+
+    async fn reload(&self, order: &ResourceOrder) -> Result<Reload, AgentError> {
+        self.of(order)?.reload(order).await
+    }
+
+    async fn recover(&self, order: &ResourceOrder) -> Result<bool, AgentError> {
+        self.instances.recover(order).await
+    }
+
+    async fn running(&self) -> Result<BTreeSet<Name>, AgentError> {
+        let mut running = BTreeSet::new();
+        for agent in self.all() {
+            running.extend(agent.running().await?);
+        }
+        Ok(running)
+    }
+
+    fn leftovers(&self) -> Leftovers {
+        self.blocked.groups()
+    }
+
+    async fn left_at_lease_end(&self) -> Result<Vec<(GroupName, ResourceName, Epoch)>, AgentError> {
+        self.programs.left_at_lease_end()
+    }
+
+    async fn end_left(
+        &self,
+        group: &GroupName,
+        resource: &ResourceName,
+        epoch: Epoch,
+    ) -> Result<(), AgentError> {
+        self.programs.end_left(group, resource, epoch).await
+    }
+
+    async fn clean(&self, group: &GroupName, resource: &ResourceName) -> Result<(), AgentError> {
+        for agent in self.all() {
+            agent.clean(group, resource).await?;
+        }
+        Ok(())
+    }
+}
+
+#[async_trait]
+impl ResourceCheck for SystemAgent {
+    async fn unfit(&self, groups: &BTreeMap<GroupName, GroupConfig>) -> Vec<String> {
+        let mut found = self.ocf.problems(groups).await;
+        for (group, unit) in groups {
+            for (name, resource) in &unit.resources {
+                let agent = match &resource.kind {
+                    ResourceKind::Typed(typed) => self.by_table.get(typed.name.as_str()).zip(Some(typed)),
+                    _ => None,
+                };
+                let mut unfit = match agent {
+                    Some((agent, typed)) => agent.unfit(typed).await,
+                    None => Vec::new(),
+                };
+                unfit.extend(end_points::unfit(name, resource).await);
+                found.extend(unfit.into_iter().map(|why| format!("resource {name} (group {group}): {why}")));
+            }
+        }
+        found
+    }
+
+    async fn lacks(&self, brought: Brought) -> Vec<String> {
+        let ours = self.addresses.all_held();
+        // User lookups may block on a directory service.
+        let looked = tokio::task::spawn_blocking(move || fit::lacks(&brought, &ours));
+        timeout(LACKS_WITHIN, looked).await.ok().and_then(Result::ok).unwrap_or_default()
+    }
+
+    async fn describe(&self, name: &TypeName) -> Result<(String, Vec<AttributeView>), String> {
+        self.ocf.describe(name).await
+    }
+
+    async fn printed(
+        &self,
+        unit: &GroupName,
+        resource: &ResourceName,
+        most: usize,
+        since: WallTime,
+    ) -> Result<Vec<(WallTime, String)>, String> {
+        self.programs.printed(unit, resource, most, since).await
+    }
+
+    async fn takes(&self, name: &TypeName, parameters: &BTreeSet<String>) -> bool {
+        self.ocf.takes(name, parameters).await
+    }
+}
+
+/// The error for a type that only a later version knows.
+fn not_mine(order: &ResourceOrder) -> AgentError {
+    let (resource, of) = (&order.resource, order.kind.type_name());
+    AgentError::Failed(format!("TSK-1307: this version cannot run {resource}: it has no type {of}"))
+}
+
+pub(crate) fn record_error(error: io::Error) -> AgentError {
+    AgentError::Failed(format!("TSK-1307: cannot access the record of running resources: {error}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use tasuki_core::types::TYPES;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn every_type_that_is_a_table_has_an_agent() -> io::Result<()> {
+        let folder = tempfile::tempdir()?;
+        let layout = Layout::open(&folder.path().join("lib"), &folder.path().join("run"))?;
+        let boot = BootId::new("this");
+        let launcher = Programs::new(layout.clone(), boot.clone()).launcher();
+        let agents = by_table(&layout, &boot, &launcher, &Network::follow()).map(|(name, _)| name);
+        let types = TYPES.into_iter().filter(|of| of.facts.by_table).map(|of| of.name);
+        assert_eq!(types.collect::<Vec<_>>(), agents);
+        Ok(())
+    }
+}

@@ -1,0 +1,421 @@
+//! The mirrored disk agent: promotes, checks and mounts a volume, and the reverse. Replication is in
+//! `tasuki_actors::ohas::mirrors`; this module handles the file system.
+//!
+//! A record is written before any change, so that the next node knows of the mount. The device ends with the
+//! node (R34), so a mount left by an earlier node is dead and gets detached.
+
+pub mod files;
+
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+    sync::{Mutex, MutexGuard, OnceLock, PoisonError},
+    time::Duration,
+};
+
+use async_trait::async_trait;
+use serde::{Deserialize, Serialize};
+use tasuki_actors::{
+    ohas::mirrors::{MirrorError, MirrorsHandle, Promoted},
+    ports::{AgentError, ResourceOrder},
+};
+use tasuki_core::{
+    config::{InitialCopy, MirrorDiskConfig, MountUsers},
+    ids::{BootId, Epoch, GroupName, ResourceName, ServerName, VolumeName},
+};
+use tasuki_system::{confinement::Confinement, layout::Layout, records::Records};
+use tokio::{
+    sync::oneshot,
+    time::{Instant, timeout_at},
+};
+
+use super::{
+    mounted::{Mounts, failed, filesystem, mounts},
+    record_error,
+};
+
+/// The operations that this agent needs from the mirrors.
+#[async_trait]
+pub trait Disks: Send + Sync + 'static {
+    /// Whether the registry knows the volume already.
+    fn is_formed(&self, volume: &VolumeName) -> bool;
+    /// Makes this server the primary and attaches the device.
+    async fn promote(&self, volume: &VolumeName, epoch: Epoch) -> Result<Promoted, MirrorError>;
+    /// Detaches the device and demotes the volume cleanly.
+    async fn demote(&self, volume: &VolumeName) -> Result<(), MirrorError>;
+    /// The attached device and its epoch.
+    fn device(&self, volume: &VolumeName) -> Option<(Epoch, PathBuf)>;
+    /// Resolves when the device becomes unusable.
+    fn watch(&self, volume: &VolumeName) -> Option<oneshot::Receiver<String>>;
+}
+
+#[async_trait]
+impl Disks for MirrorsHandle {
+    fn is_formed(&self, volume: &VolumeName) -> bool {
+        self.view(volume).is_some_and(|view| view.facts.is_some())
+    }
+
+    async fn promote(&self, volume: &VolumeName, epoch: Epoch) -> Result<Promoted, MirrorError> {
+        Self::promote(self, volume, epoch).await
+    }
+
+    async fn demote(&self, volume: &VolumeName) -> Result<(), MirrorError> {
+        Self::demote(self, volume).await
+    }
+
+    fn device(&self, volume: &VolumeName) -> Option<(Epoch, PathBuf)> {
+        Self::device(self, volume)
+    }
+
+    fn watch(&self, volume: &VolumeName) -> Option<oneshot::Receiver<String>> {
+        Self::watch(self, volume)
+    }
+}
+
+/// The record of a disk that is or was up here.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct HeldDisk {
+    /// The device's path; `None` until it is attached.
+    device: Option<PathBuf>,
+    mount: Option<PathBuf>,
+}
+
+/// The mirrored disks of this server, as resources.
+pub struct MirrorDisks {
+    server: OnceLock<ServerName>,
+    disks: OnceLock<Box<dyn Disks>>,
+    records: Records<HeldDisk>,
+    mounts: Mounts,
+    /// The directory with a marker for each file system whose `mkfs` may not have finished.
+    unmade: PathBuf,
+    /// Serialises changes to mounts.
+    changing: Mutex<()>,
+}
+
+impl std::fmt::Debug for MirrorDisks {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("MirrorDisks").field("records", &self.records).finish_non_exhaustive()
+    }
+}
+
+impl MirrorDisks {
+    #[must_use]
+    pub fn new(layout: &Layout, boot: BootId, confinement: Confinement) -> Self {
+        Self {
+            server: OnceLock::new(),
+            disks: OnceLock::new(),
+            records: Records::new(layout.disk_records(), boot),
+            mounts: Mounts::new(confinement),
+            unmade: layout.data_dir().join("unmade"),
+            changing: Mutex::default(),
+        }
+    }
+
+    /// Connects the mirrors once they have started. Earlier starts are refused.
+    pub fn connect(&self, server: ServerName, disks: impl Disks) {
+        let _once = self.server.set(server);
+        let _once = self.disks.set(Box::new(disks));
+    }
+
+    fn disks(&self) -> Result<&dyn Disks, AgentError> {
+        self.disks.get().map(|disks| &**disks).ok_or_else(|| failed("TSK-1819", "the node is still starting"))
+    }
+
+    /// Promotes, checks and mounts the disk.
+    pub async fn start(
+        &self,
+        order: &ResourceOrder,
+        config: &MirrorDiskConfig,
+    ) -> Result<oneshot::Receiver<String>, AgentError> {
+        let volume = VolumeName::new(order.resource.as_str());
+        let disks = self.disks()?;
+        let until = Instant::now() + config.start_timeout;
+        let late = |what: &str| AgentError::Timeout {
+            what: format!("TSK-1819: {what} of mirrored disk {volume}"),
+            limit: config.start_timeout,
+        };
+        if let Some(ended) = self.already_up(order, config, disks, &volume)? {
+            return Ok(ended);
+        }
+        // A mount left by an earlier node is dead.
+        self.take_off_dead(&order.group, &order.resource)?;
+        let is_new = !disks.is_formed(&volume) || self.is_unmade(&volume);
+        let mkfs = is_new && config.mount.is_some();
+        if mkfs && config.initial == InitialCopy::Mkfs && !self.is_unmade(&volume) {
+            self.refuse_found(config)?;
+        }
+        let mkfs = mkfs && matches!(config.initial, InitialCopy::Mkfs | InitialCopy::MkfsAnyway);
+        if mkfs {
+            self.note_unmade(&volume).map_err(record_error)?;
+        }
+        self.write(order, None, None)?;
+        let promoted = match timeout_at(until, disks.promote(&volume, order.epoch)).await {
+            Ok(Ok(promoted)) => promoted,
+            Ok(Err(error)) => {
+                self.undo(order, disks, &volume, until).await;
+                return Err(failed("TSK-1819", error.to_string()));
+            }
+            Err(_) => {
+                self.undo(order, disks, &volume, until).await;
+                return Err(late("opening"));
+            }
+        };
+        let Some(mount) = &config.mount else {
+            self.write(order, Some(promoted.device), None)?;
+            return Ok(promoted.ended);
+        };
+        self.write(order, Some(promoted.device.clone()), Some(mount.clone()))?;
+        let mounting = self.bring_up(&volume, config, mount, &promoted.device, mkfs);
+        let up = timeout_at(until, mounting).await.unwrap_or_else(|_| Err(late("the check or mount")));
+        if let Err(error) = up {
+            self.undo(order, disks, &volume, until).await;
+            return Err(error);
+        }
+        Ok(promoted.ended)
+    }
+
+    /// Creates the file system if it is new or else checks it, then mounts it.
+    async fn bring_up(
+        &self,
+        volume: &VolumeName,
+        config: &MirrorDiskConfig,
+        mount: &Path,
+        device: &Path,
+        mkfs: bool,
+    ) -> Result<(), AgentError> {
+        if mkfs {
+            filesystem::make(&config.filesystem, device).await.map_err(|why| failed("TSK-1813", why))?;
+            self.note_made(volume).map_err(record_error)?;
+        } else if config.check {
+            filesystem::check(&config.filesystem, device).await.map_err(|why| failed("TSK-1812", why))?;
+        }
+        let (disk, options) = (ResourceName::new(volume.as_str()), config.mount_options.clone());
+        self.mounts.mount(&disk, device, mount, &config.filesystem, options).await
+    }
+
+    /// The exit watch, if the disk is already up in this epoch and mounted correctly.
+    fn already_up(
+        &self,
+        order: &ResourceOrder,
+        config: &MirrorDiskConfig,
+        disks: &dyn Disks,
+        volume: &VolumeName,
+    ) -> Result<Option<oneshot::Receiver<String>>, AgentError> {
+        let Some((epoch, device)) = disks.device(volume) else { return Ok(None) };
+        if epoch != order.epoch || self.held(&order.group, &order.resource)?.is_none() {
+            return Ok(None);
+        }
+        if let Some(mount) = &config.mount
+            && mounts::at(mount).map_err(|error| failed("TSK-1813", error.to_string()))?.as_deref()
+                != Some(&*device)
+        {
+            return Ok(None);
+        }
+        Ok(disks.watch(volume))
+    }
+
+    /// Undoes a failed start. If that fails, the record stays for the following stop.
+    async fn undo(&self, order: &ResourceOrder, disks: &dyn Disks, volume: &VolumeName, until: Instant) {
+        // Allow time beyond the start's timeout, so that a promotion in progress is undone cleanly.
+        let until = until.max(Instant::now() + Duration::from_secs(10));
+        let undone = async {
+            self.unmount(&order.group, &order.resource, until, MountUsers::End, &mut Vec::new()).await?;
+            disks.demote(volume).await.map_err(|error| failed("TSK-1819", error.to_string()))
+        };
+        match timeout_at(until, undone).await {
+            Ok(Ok(())) => {
+                if let Err(error) = self.records.remove(&order.group, &order.resource) {
+                    tracing::warn!(%volume, %error, "cannot remove the record of a disk");
+                }
+            }
+            Ok(Err(error)) => {
+                tracing::warn!(%volume, %error, "cannot fully close a disk after its failed start")
+            }
+            Err(_) => tracing::warn!(%volume, "still closing a disk after its failed start"),
+        }
+    }
+
+    /// Unmounts and demotes the disk. Also returns warnings about the processes that had to be killed.
+    pub async fn stop(
+        &self,
+        order: &ResourceOrder,
+        config: &MirrorDiskConfig,
+    ) -> (Vec<String>, Result<(), AgentError>) {
+        let mut ended = Vec::new();
+        let limit = config.stop_timeout;
+        let closing = self.close(&order.group, &order.resource, limit, config.mount_users, &mut ended);
+        let closed = closing.await;
+        (ended, closed)
+    }
+
+    /// Stops a disk that is no longer configured.
+    pub async fn clean(
+        &self,
+        group: &GroupName,
+        resource: &ResourceName,
+        limit: Duration,
+    ) -> Result<(), AgentError> {
+        self.close(group, resource, limit, MountUsers::End, &mut Vec::new()).await
+    }
+
+    /// Unmounts and demotes the recorded disk.
+    async fn close(
+        &self,
+        group: &GroupName,
+        resource: &ResourceName,
+        limit: Duration,
+        users: MountUsers,
+        ended: &mut Vec<String>,
+    ) -> Result<(), AgentError> {
+        if self.held(group, resource)?.is_none() && self.disks.get().is_none() {
+            return Ok(());
+        }
+        let volume = VolumeName::new(resource.as_str());
+        let until = Instant::now() + limit;
+        self.unmount(group, resource, until, users, ended).await?;
+        if let Some(disks) = self.disks.get() {
+            let closed = timeout_at(until, disks.demote(&volume)).await;
+            let closed = closed.map_err(|_| AgentError::Timeout {
+                what: format!("TSK-1819: closing mirrored disk {volume}"),
+                limit,
+            })?;
+            closed.map_err(|error| failed("TSK-1819", error.to_string()))?;
+        }
+        self.records.remove(group, resource).map_err(record_error)
+    }
+
+    /// Unmounts the disk. Processes that still use it are signalled and then killed: all of them if so
+    /// configured, and the group's own in any case.
+    async fn unmount(
+        &self,
+        group: &GroupName,
+        resource: &ResourceName,
+        until: Instant,
+        users: MountUsers,
+        ended: &mut Vec<String>,
+    ) -> Result<(), AgentError> {
+        let Some(held) = self.held(group, resource)? else { return Ok(()) };
+        let (Some(device), Some(mount)) = (held.device, held.mount) else { return Ok(()) };
+        let volume = VolumeName::new(resource.as_str());
+        let _not_mounted_meanwhile = self.mounts.settled(resource, &mount, until).await?;
+        if self.disks.get().is_none_or(|disks| disks.device(&volume).is_none()) {
+            return self.take_off_dead(group, resource);
+        }
+        self.mounts.unmount(group, (&device, &mount), until, users, ended).await
+    }
+
+    /// Checks whether the disk is up here. A mount without its device is detached and does not count.
+    pub fn probe(
+        &self,
+        order: &ResourceOrder,
+        config: &MirrorDiskConfig,
+    ) -> Result<Option<oneshot::Receiver<String>>, AgentError> {
+        let volume = VolumeName::new(order.resource.as_str());
+        if let Some(disks) = self.disks.get()
+            && let Some(ended) = self.already_up(order, config, &**disks, &volume)?
+        {
+            return Ok(Some(ended));
+        }
+        if self.disks.get().is_none_or(|disks| disks.device(&volume).is_none()) {
+            self.take_off_dead(&order.group, &order.resource)?;
+            self.records.remove(&order.group, &order.resource).map_err(record_error)?;
+        }
+        Ok(None)
+    }
+
+    /// The recorded disks that are up or mounted.
+    pub fn running(&self) -> Result<Vec<(GroupName, ResourceName)>, AgentError> {
+        let mut found = Vec::new();
+        for record in self.all()? {
+            let volume = VolumeName::new(record.resource.as_str());
+            let up = self.disks.get().is_some_and(|disks| disks.device(&volume).is_some());
+            let mounted = match (&record.content.device, &record.content.mount) {
+                // An unknown state counts as running.
+                (Some(device), Some(mount)) => {
+                    mounts::at(mount).map_or(true, |at| at.as_ref() == Some(device))
+                }
+                _ => false,
+            };
+            if up || mounted {
+                found.push((record.group, record.resource));
+            }
+        }
+        Ok(found)
+    }
+
+    /// Detaches a mount whose device ended with the node that served it, and so accepts no writes.
+    fn take_off_dead(&self, group: &GroupName, resource: &ResourceName) -> Result<(), AgentError> {
+        let _one = self.change();
+        let Some(held) = self.held(group, resource)? else { return Ok(()) };
+        if let (Some(device), Some(mount)) = (held.device, held.mount) {
+            mounts::take_off(&device, &mount).map_err(|error| failed("TSK-1814", error.to_string()))?;
+        }
+        Ok(())
+    }
+
+    /// Refuses to overwrite existing content unless `initial_mkfs` is `"force"`. Runs before the promotion,
+    /// so that a refusal leaves no state.
+    fn refuse_found(&self, config: &MirrorDiskConfig) -> Result<(), AgentError> {
+        let Some(server) = self.server.get() else { return Ok(()) };
+        let data = config.areas(server).data;
+        let found = filesystem::found(&data)
+            .map_err(|error| failed("TSK-1815", format!("{} cannot be read: {error}", data.display())))?;
+        match found {
+            None => Ok(()),
+            Some(content) => Err(failed(
+                "TSK-1811",
+                format!(
+                    "{} holds {content}; initial_mkfs = false keeps it, initial_mkfs = \"force\" destroys it",
+                    data.display()
+                ),
+            )),
+        }
+    }
+
+    fn unmade(&self, volume: &VolumeName) -> PathBuf {
+        self.unmade.join(volume.as_str())
+    }
+
+    fn is_unmade(&self, volume: &VolumeName) -> bool {
+        self.unmade(volume).exists()
+    }
+
+    fn note_unmade(&self, volume: &VolumeName) -> io::Result<()> {
+        fs::create_dir_all(&self.unmade)?;
+        fs::File::create(self.unmade(volume))?.sync_all()?;
+        fs::File::open(&self.unmade)?.sync_all()
+    }
+
+    fn note_made(&self, volume: &VolumeName) -> io::Result<()> {
+        match fs::remove_file(self.unmade(volume)) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    fn write(
+        &self,
+        order: &ResourceOrder,
+        device: Option<PathBuf>,
+        mount: Option<PathBuf>,
+    ) -> Result<(), AgentError> {
+        let held = HeldDisk { device, mount };
+        self.records.write(&order.group, &order.resource, order.epoch, held).map_err(record_error)
+    }
+
+    fn held(&self, group: &GroupName, resource: &ResourceName) -> Result<Option<HeldDisk>, AgentError> {
+        let record = self.records.read(group, resource).map_err(record_error)?;
+        Ok(record.map(|record| record.content))
+    }
+
+    fn all(&self) -> Result<Vec<tasuki_system::records::Record<HeldDisk>>, AgentError> {
+        self.records.all().map_err(record_error)
+    }
+
+    fn change(&self) -> MutexGuard<'_, ()> {
+        self.changing.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,151 @@
+//! Detects, creates and checks file systems.
+
+use std::{
+    fs::{self, File},
+    io,
+    os::{
+        linux::fs::MetadataExt as _,
+        unix::fs::{FileExt as _, FileTypeExt as _},
+    },
+    path::{Path, PathBuf},
+};
+
+use tasuki_storage::volume::{Area, Content};
+use tokio::process::Command;
+
+/// Maximum characters of a program's output that are shown.
+const SHOWN: usize = 600;
+
+/// The recognised content of a device or file; `None` also for a missing file. It only reads, even if another
+/// process has the device open.
+pub fn found(path: &Path) -> io::Result<Option<Content>> {
+    match File::open(path) {
+        Ok(file) => Content::of(&Reading::of(file, path)?),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+/// A read-only area.
+#[derive(Debug)]
+struct Reading {
+    file: File,
+    path: PathBuf,
+    size: u64,
+}
+
+impl Reading {
+    fn of(mut file: File, path: &Path) -> io::Result<Self> {
+        // A device's size is found by seeking to its end.
+        let size = io::Seek::seek(&mut file, io::SeekFrom::End(0))?;
+        Ok(Self { file, path: path.to_owned(), size })
+    }
+
+    fn never() -> io::Error {
+        io::Error::new(io::ErrorKind::PermissionDenied, "opened read-only")
+    }
+}
+
+impl Area for Reading {
+    fn place(&self) -> &Path {
+        &self.path
+    }
+
+    fn size(&self) -> u64 {
+        self.size
+    }
+
+    fn measure(&self) -> io::Result<u64> {
+        Ok(self.size)
+    }
+
+    fn read_at(&self, bytes: &mut [u8], offset: u64) -> io::Result<()> {
+        self.file.read_exact_at(bytes, offset)
+    }
+
+    fn write_at(&self, _: &[u8], _: u64) -> io::Result<()> {
+        Err(Self::never())
+    }
+
+    fn flush(&self) -> io::Result<()> {
+        Err(Self::never())
+    }
+
+    fn trim(&self, _: u64, _: u64) -> io::Result<()> {
+        Err(Self::never())
+    }
+
+    fn zero(&self, _: u64, _: u64) -> io::Result<()> {
+        Err(Self::never())
+    }
+}
+
+/// An error message if the file system's blocks are smaller than the device's logical block size.
+pub fn too_fine(device: &Path) -> Option<String> {
+    let file = File::open(device).ok()?;
+    let meta = file.metadata().ok().filter(|meta| meta.file_type().is_block_device())?;
+    let (major, minor) = (nix::sys::stat::major(meta.st_rdev()), nix::sys::stat::minor(meta.st_rdev()));
+    // A partition has its disk's block size.
+    let size = ["queue", "../queue"].iter().find_map(|queue| {
+        fs::read_to_string(format!("/sys/dev/block/{major}:{minor}/{queue}/logical_block_size")).ok()
+    });
+    let least: u32 = size?.trim().parse().ok()?;
+    let mut first = [0; 1088];
+    file.read_exact_at(&mut first, 0).ok()?;
+    let (blocks, remedy) = smallest_block(&first)?;
+    let takes = format!("its file system has blocks of {blocks} bytes, but this disk needs at least {least}");
+    (blocks < least).then(|| format!("{takes}: make it with `{remedy}{least}`"))
+}
+
+/// The file system's smallest I/O unit, from its superblock, and the `mkfs` option that sets it.
+fn smallest_block(first: &[u8; 1088]) -> Option<(u32, &'static str)> {
+    if first[1080..1082] == *b"\x53\xef" {
+        let doubled = u32::from_le_bytes([first[1048], first[1049], first[1050], first[1051]]);
+        return Some((1024_u32.checked_shl(doubled)?, "mkfs.ext4 -b "));
+    }
+    let sector = u16::from_be_bytes([first[102], first[103]]);
+    first.starts_with(b"XFSB").then_some((sector.into(), "mkfs.xfs -s size="))
+}
+
+/// Creates a file system, overwriting any existing one.
+pub async fn make(name: &str, device: &Path) -> Result<(), String> {
+    let over: &[&str] = match name {
+        "ext2" | "ext3" | "ext4" => &["-q", "-F"],
+        "reiserfs" => &["-q", "-f", "-f"],
+        _ => &["-q", "-f"],
+    };
+    let program = format!("mkfs.{name}");
+    let (code, said) = run(&program, over, device).await?;
+    if code == 0 { Ok(()) } else { Err(format!("{program} ended with exit code {code}: {said}")) }
+}
+
+/// Runs `fsck` with automatic repair. Other file systems replay their journal when mounted.
+pub async fn check(name: &str, device: &Path) -> Result<(), String> {
+    let arguments: &[&str] = match name {
+        "ext2" | "ext3" | "ext4" => &["-p"],
+        "reiserfs" => &["-a"],
+        _ => return Ok(()),
+    };
+    let program = format!("fsck.{name}");
+    let (code, said) = run(&program, arguments, device).await?;
+    tracing::info!(device = %device.display(), %program, code, said, "the file system was checked");
+    // 1: repaired. 2: repaired, and a remount would be needed if it were mounted.
+    if code & !3 == 0 { Ok(()) } else { Err(format!("{program} ended with exit code {code}: {said}")) }
+}
+
+/// Runs a program on a device, and returns its exit code and the end of its output. Dropping the future kills
+/// it.
+async fn run(program: &str, arguments: &[&str], device: &Path) -> Result<(i32, String), String> {
+    let path = format!("{}:/usr/sbin:/sbin", std::env::var("PATH").unwrap_or_default());
+    let output = crate::tool::output_of(
+        Command::new(program).args(arguments).arg(device).env("PATH", &path).env("LC_ALL", "C"),
+    )
+    .await
+    .map_err(|error| format!("{program} cannot be run: {error}"))?;
+    let mut said = String::from_utf8_lossy(&output.stdout).into_owned();
+    said.push_str(&String::from_utf8_lossy(&output.stderr));
+    let lines: Vec<&str> = said.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
+    let said = lines.join("; ");
+    let from = said.char_indices().rev().nth(SHOWN).map_or(0, |(at, _)| at);
+    Ok((output.status.code().unwrap_or(-1), said[from..].to_owned()))
+}

@@ -1,0 +1,289 @@
+//! Runs OCF (Open Cluster Framework) resource agents.
+//!
+//! An agent may set up kernel state, such as an address or a mount. Its stop command is therefore recorded
+//! before the start, and the guard runs it at lease expiry. Only the `monitor` action can tell whether a
+//! resource runs.
+
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
+};
+
+use async_trait::async_trait;
+use tasuki_actors::ports::{AgentError, Probe, Reload, ResourceOrder};
+use tasuki_app::stand_in::ALONE;
+use tasuki_core::{
+    config::{AtLeaseEnd, ExecConfig},
+    group::cleanup::{AgentStop, monitor_command},
+    ids::{BootId, GroupName, ResourceName},
+    types::{Call, OCF, OcfCode},
+};
+use tasuki_system::{
+    exec::{ExecError, Launcher, Program, read_all, run_look},
+    layout::Layout,
+    records::{Records, Undo},
+};
+use tokio::sync::oneshot;
+
+use super::{Agent, Name, exec::failed, not_mine, record_error};
+use crate::ocf_catalog::{MOST_SAID, Notes, OcfAgents, ask, complaint, look};
+
+/// The OCF resources on this server.
+#[derive(Debug)]
+pub(super) struct Agents {
+    launcher: Launcher,
+    set_up: Records<Undo>,
+    notes: Notes,
+    said: OcfAgents,
+    base: PathBuf,
+}
+
+/// The result of an agent's `monitor` action.
+enum Is {
+    Up,
+    Down,
+    /// The agent cannot work on this server, so the state is unknown.
+    Unfit(String),
+    Broken(String),
+}
+
+impl Agents {
+    pub(super) fn new(layout: &Layout, boot: &BootId, launcher: Launcher) -> Self {
+        let notes = Notes::of(layout);
+        if let Err(error) = notes.begin(boot) {
+            tracing::error!(%error, "TSK-1307: cannot create the state directory for OCF agents");
+        }
+        let set_up = Records::new(layout.records_of(OCF), boot.clone());
+        let said = OcfAgents::new(layout);
+        Self { launcher, set_up, notes, said, base: layout.data_dir().to_owned() }
+    }
+
+    fn programs(&self, order: &ResourceOrder, call: Call) -> Result<ExecConfig, AgentError> {
+        let programs = order.kind.programs(&order.resource, call).map(Cow::into_owned);
+        let mut programs = programs.ok_or_else(|| not_mine(order))?;
+        // The state of the other instances of a promotable resource.
+        let of_roles = order.environment.iter().filter(|(name, _)| name.starts_with("OCF_"));
+        programs.environment.extend(of_roles.map(|(name, value)| (name.clone(), value.clone())));
+        self.notes.tell(&mut programs.environment);
+        Ok(programs)
+    }
+
+    async fn state(&self, order: &ResourceOrder) -> Result<Is, AgentError> {
+        let programs = self.programs(order, Call::Probe)?;
+        let Some(check) = &programs.check else { return Err(not_mine(order)) };
+        let look = look(&check.command, check.timeout, &programs.environment);
+        let (code, said) = match read_all(look, &self.base, MOST_SAID).await {
+            Ok(answer) => answer,
+            Err(error @ (ExecError::Missing { .. } | ExecError::NotExecutable { .. })) => {
+                return Ok(Is::Unfit(error.to_string()));
+            }
+            Err(error) => return Err(failed(error)),
+        };
+        let why = || format!("{} (exit code {code}): {}", OcfCode::meaning(code), complaint(&said));
+        Ok(match OcfCode::of(code) {
+            OcfCode::Ok | OcfCode::Promoted => Is::Up,
+            OcfCode::NotRunning => Is::Down,
+            OcfCode::Unfit | OcfCode::Misconfigured => Is::Unfit(why()),
+            OcfCode::Failed => Is::Broken(why()),
+        })
+    }
+
+    fn has_set_up(&self, order: &ResourceOrder) -> Result<bool, AgentError> {
+        let record = self.set_up.read(&order.group, &order.resource).map_err(record_error)?;
+        Ok(record.is_some())
+    }
+
+    fn record(&self, order: &ResourceOrder) -> Result<(), AgentError> {
+        let mut programs = self.programs(order, Call::Stop)?;
+        // The guard runs this command without access to the cluster.
+        if order.kind.is_promotable() {
+            programs.environment.insert(ALONE.to_owned(), "1".to_owned());
+        }
+        let undo = Undo {
+            command: programs.stop.unwrap_or_default(),
+            environment: programs.environment,
+            only_programs: order.kind.has_only_programs(),
+        };
+        self.set_up.write(&order.group, &order.resource, order.epoch, undo).map_err(record_error)
+    }
+
+    /// Kills the resource's remaining processes and removes its record.
+    async fn forget(&self, group: &GroupName, resource: &ResourceName) -> Result<(), AgentError> {
+        self.launcher.clean(group, resource).await.map_err(failed)?;
+        self.set_up.remove(group, resource).map_err(record_error)
+    }
+
+    async fn end(&self, order: &ResourceOrder, remarks: &mut Vec<String>) -> Result<(), AgentError> {
+        if !self.has_set_up(order)? && matches!(self.state(order).await?, Is::Down | Is::Unfit(_)) {
+            return self.forget(&order.group, &order.resource).await;
+        }
+        let programs = self.programs(order, Call::Stop)?;
+        let complaint = match self.launcher.stop(program(order, &programs)).await {
+            Ok(complaint) => complaint.map(AgentError::Failed),
+            Err(error @ ExecError::NotEnded { .. }) => return Err(failed(error)),
+            Err(error) => Some(failed(error)),
+        };
+        if let Some(error) = complaint {
+            // After any failed stop, verify that the resource is down.
+            let says = match self.state(order).await {
+                Ok(Is::Down) => None,
+                // Its remaining processes are killed, like any program that does not stop.
+                _ if order.kind.has_only_programs() => None,
+                Ok(Is::Up) => Some("running".to_owned()),
+                Ok(Is::Unfit(why) | Is::Broken(why)) => Some(why),
+                Err(error) => Some(error.to_string()),
+            };
+            if let Some(says) = says {
+                return Err(AgentError::Failed(format!(
+                    "after the stop, its monitor reports: {says}; {error}"
+                )));
+            }
+            remarks.push(format!("it is not running, although its stop failed: {error}"));
+        }
+        self.forget(&order.group, &order.resource).await
+    }
+}
+
+#[async_trait]
+impl Agent for Agents {
+    async fn start(
+        &self,
+        order: &ResourceOrder,
+        remarks: &mut Vec<String>,
+    ) -> Result<Option<oneshot::Receiver<String>>, AgentError> {
+        match self.state(order).await? {
+            Is::Up => return self.record(order).map(|()| None),
+            // An earlier start may have half completed.
+            Is::Broken(_) => {
+                self.record(order)?;
+                self.end(order, remarks).await?;
+                // The start would fail too, with a less useful message.
+                if order.kind.has_only_programs()
+                    && let Is::Broken(why) = self.state(order).await?
+                {
+                    return Err(AgentError::Unfit(why));
+                }
+            }
+            Is::Down | Is::Unfit(_) => {
+                self.launcher.clean(&order.group, &order.resource).await.map_err(failed)?
+            }
+        }
+        self.record(order)?;
+        let programs = self.programs(order, Call::Start)?;
+        let error = match self.launcher.start(program(order, &programs)).await {
+            Ok(started) => {
+                remarks.extend(started.remarks);
+                return Ok(None);
+            }
+            Err(error) => error,
+        };
+        if let Some(refused) = refused(&error) {
+            // The agent refused before it changed anything.
+            self.forget(&order.group, &order.resource).await?;
+            return Err(refused);
+        }
+        if let Err(error) = self.end(order, remarks).await {
+            tracing::warn!(resource = %order.resource, %error, "the failed start may have left partial state");
+        }
+        Err(failed(error))
+    }
+
+    async fn stop(&self, order: &ResourceOrder, remarks: &mut Vec<String>) -> Result<(), AgentError> {
+        self.end(order, remarks).await
+    }
+
+    async fn probe(&self, order: &ResourceOrder) -> Result<Probe, AgentError> {
+        let why = match self.state(order).await? {
+            Is::Up => return self.record(order).map(|()| Probe::Running(None)),
+            Is::Down => return Ok(Probe::Stopped),
+            Is::Unfit(_) if !self.has_set_up(order)? => return Ok(Probe::Stopped),
+            Is::Unfit(why) | Is::Broken(why) => why,
+        };
+        let (tell, ended) = oneshot::channel();
+        let _received = tell.send(why);
+        Ok(Probe::Running(Some(ended)))
+    }
+
+    /// Also updates the recorded parameters, which the stop uses.
+    async fn reload(&self, order: &ResourceOrder) -> Result<Reload, AgentError> {
+        let record = self.set_up.read(&order.group, &order.resource).map_err(record_error)?;
+        let Some(record) = record else { return Ok(Reload::NotTaken) };
+        let programs = self.programs(order, Call::Reload)?;
+        let changed = changed(&record.content.environment, &programs.environment);
+        if !self.said.takes(&order.kind.type_name().into(), &changed).await {
+            return Ok(Reload::NotTaken);
+        }
+        let seen = ask(&programs, &self.base).await.map_err(failed)?;
+        if seen.code != 0 {
+            let why =
+                format!("{} (exit code {}) {}", OcfCode::meaning(seen.code), seen.code, seen.first_line);
+            return Err(AgentError::Failed(format!("its reload-agent: {}", why.trim_end())));
+        }
+        self.record(order).map(|()| Reload::Taken)
+    }
+
+    async fn running(&self) -> Result<Vec<Name>, AgentError> {
+        let all = self.set_up.all().map_err(record_error)?;
+        Ok(all.into_iter().map(|record| (record.group, record.resource)).collect())
+    }
+
+    async fn clean(&self, group: &GroupName, resource: &ResourceName) -> Result<(), AgentError> {
+        let Some(record) = self.set_up.read(group, resource).map_err(record_error)? else { return Ok(()) };
+        let Undo { command, environment, only_programs } = record.content;
+        let limit = AgentStop::recorded(&environment).timeout;
+        let call =
+            async |command: &[String]| run_look(look(command, limit, &environment), &self.base, ()).await;
+        let failure = match call(&command).await {
+            Ok(seen) if seen.code == 0 => None,
+            Ok(seen) => Some(format!("exit code {}: {}", seen.code, seen.first_line)),
+            Err(error) => Some(error.to_string()),
+        };
+        if let Some(why) = failure.filter(|_| !only_programs) {
+            let state = match monitor_command(&command) {
+                Some(monitor) => call(&monitor).await.ok().map(|seen| OcfCode::of(seen.code)),
+                None => None,
+            };
+            if state != Some(OcfCode::NotRunning) {
+                return Err(AgentError::Failed(format!("TSK-1305: {}: {why}", command.join(" "))));
+            }
+        }
+        self.forget(group, resource).await
+    }
+}
+
+fn program<'a>(order: &'a ResourceOrder, config: &'a ExecConfig) -> Program<'a> {
+    Program {
+        group: &order.group,
+        resource: &order.resource,
+        epoch: order.epoch,
+        config,
+        environment: &order.environment,
+        at_lease_end: AtLeaseEnd::Stop,
+        may_live_elsewhere: true,
+    }
+}
+
+/// The agent parameters that differ between two environments.
+fn changed(before: &BTreeMap<String, String>, after: &BTreeMap<String, String>) -> BTreeSet<String> {
+    let names = before.keys().chain(after.keys()).filter(|name| before.get(*name) != after.get(*name));
+    let parameters = names.filter_map(|name| name.strip_prefix("OCF_RESKEY_"));
+    parameters.filter(|name| !name.starts_with("CRM_meta_")).map(str::to_owned).collect()
+}
+
+/// Classifies a start error that no retry can fix, here or anywhere.
+fn refused(error: &ExecError) -> Option<AgentError> {
+    let code = match error {
+        ExecError::Missing { .. } | ExecError::NotExecutable { .. } => {
+            return Some(AgentError::Unfit(error.to_string()));
+        }
+        ExecError::Failed { code: Some(code), .. } => *code,
+        _ => return None,
+    };
+    let why = || format!("{error} ({})", OcfCode::meaning(code));
+    match OcfCode::of(code) {
+        OcfCode::Unfit => Some(AgentError::Unfit(why())),
+        OcfCode::Misconfigured => Some(AgentError::Misconfigured(why())),
+        OcfCode::Ok | OcfCode::Promoted | OcfCode::NotRunning | OcfCode::Failed => None,
+    }
+}

@@ -1,0 +1,344 @@
+//! Queries the OCF agents installed on this server: reads their metadata, validates resources against it, and
+//! sets up their environment.
+
+mod metadata;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs, io,
+    os::unix::fs::MetadataExt as _,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use futures::future::join_all;
+use tasuki_app::{
+    ocf_parameters::{against, not_there},
+    stand_in,
+    types::AttributeView,
+};
+use tasuki_core::{
+    config::{ExecConfig, GroupConfig, ResourceKind, TypedConfig},
+    ids::{BootId, GroupName, ResourceName, TypeName},
+    types::{Call, OcfAgent, OcfCode, PARAMETER, REASON, parameters},
+};
+use tasuki_system::{
+    exec::{ExecError, Look, Seen, read_all, run_look},
+    layout::Layout,
+};
+
+use self::metadata::{Metadata, Parameter};
+
+/// Size limit of an agent's output, and the timeout of a query.
+pub(super) const MOST_SAID: usize = 1 << 20;
+const WITHIN: Duration = Duration::from_secs(4);
+/// The variable that names the agents' state directory.
+const NOTES: &str = "HA_RSCTMP";
+/// The world-accessible state directory of the `resource-agents` package.
+const OPEN: &str = "/run/resource-agents";
+/// The file that records the boot id of a state directory.
+const MARK: &str = ".boot";
+
+/// The agents' state directory, and the directory of the cluster command shims.
+#[derive(Clone, Debug)]
+pub struct Notes {
+    folder: PathBuf,
+    commands: PathBuf,
+    data: PathBuf,
+}
+
+impl Notes {
+    pub fn of(layout: &Layout) -> Self {
+        let (own, commands) = (layout.run_dir().join("agents"), layout.run_dir().join("agents-commands"));
+        // Some agents leave files there for programs of other users. An existing directory stays in use,
+        // because running resources know it.
+        let stays = own.join(MARK).exists() || is_open(layout.run_dir()) || !Path::new(OPEN).is_dir();
+        let folder = if stays { own } else { Path::new(OPEN).join(format!("tasuki-{}", layout.instance())) };
+        Self { folder, commands, data: layout.data_dir().to_owned() }
+    }
+
+    /// Creates the state directory, clearing any state of an earlier boot.
+    pub(super) fn begin(&self, boot: &BootId) -> io::Result<()> {
+        self.bring_commands()?;
+        let mark = self.folder.join(MARK);
+        if fs::read_to_string(&mark).is_ok_and(|of| of == boot.as_str()) {
+            return Ok(());
+        }
+        match fs::remove_dir_all(&self.folder) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            _ => fs::create_dir_all(&self.folder)?,
+        }
+        fs::write(mark, boot.as_str())
+    }
+
+    /// Links this binary under the names of the commands that it emulates.
+    fn bring_commands(&self) -> io::Result<()> {
+        fs::create_dir_all(&self.commands)?;
+        let program = std::env::current_exe()?;
+        for name in stand_in::NAMES {
+            let link = self.commands.join(name);
+            if fs::read_link(&link).is_ok_and(|there| there == program) {
+                continue;
+            }
+            match fs::remove_file(&link) {
+                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+                _ => std::os::unix::fs::symlink(&program, link)?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds these directories to an OCF agent's environment, and leaves other programs' alone. Only
+    /// promotable agents get the shims.
+    pub fn tell(&self, environment: &mut BTreeMap<String, String>) {
+        if !environment.contains_key("OCF_ROOT") {
+            return;
+        }
+        environment.insert(NOTES.to_owned(), self.folder.display().to_string());
+        if environment.contains_key("OCF_RESKEY_CRM_meta_promotable") {
+            let (commands, path) =
+                (self.commands.display(), environment.get("PATH").cloned().unwrap_or_default());
+            let path =
+                if path.starts_with(&commands.to_string()) { path } else { format!("{commands}:{path}") };
+            environment.insert("PATH".to_owned(), path);
+            environment.insert("HA_SBIN_DIR".to_owned(), self.commands.display().to_string());
+            environment.insert("TASUKI_DATA".to_owned(), self.data.display().to_string());
+        }
+    }
+}
+
+/// Whether every user may enter a directory.
+fn is_open(folder: &Path) -> bool {
+    let opens = |folder: &Path| fs::metadata(folder).is_ok_and(|found| found.mode() & 0o001 != 0);
+    folder.ancestors().all(opens)
+}
+
+/// Runs the agent action in `programs`: its check command, or else its start command.
+pub(super) async fn ask(programs: &ExecConfig, base: &Path) -> Result<Seen, ExecError> {
+    let command = programs.check.as_ref().map(|check| (&check.command, check.timeout));
+    let (command, limit) = command.unwrap_or((&programs.start, WITHIN));
+    run_look(look(command, limit, &programs.environment), base, ()).await
+}
+
+pub(super) fn look<'a>(
+    command: &'a [String],
+    limit: Duration,
+    environment: &'a BTreeMap<String, String>,
+) -> Look<'a> {
+    Look { command, user: None, directory: None, nice: 0, limit, environment }
+}
+
+/// Why an agent returned no metadata.
+struct Silence {
+    why: String,
+    /// It timed out.
+    late: bool,
+}
+
+/// Queries agents before they run any resource.
+#[derive(Debug)]
+pub(super) struct OcfAgents {
+    notes: Notes,
+    base: PathBuf,
+}
+
+impl OcfAgents {
+    pub(super) fn new(layout: &Layout) -> Self {
+        Self { notes: Notes::of(layout), base: layout.data_dir().to_owned() }
+    }
+
+    async fn metadata(&self, name: &TypeName) -> Result<Metadata, Silence> {
+        let silence = |why| Silence { why, late: false };
+        let agent = OcfAgent::of(name.as_str()).ok_or_else(|| silence(format!("{name} names no agent")))?;
+        let typed = TypedConfig { name: name.clone(), values: BTreeMap::new(), per_server: BTreeMap::new() };
+        let kind = ResourceKind::Typed(typed);
+        let programs = kind.programs(&"metadata".into(), Call::Probe);
+        let mut environment = programs.map(|programs| programs.environment.clone()).unwrap_or_default();
+        self.notes.tell(&mut environment);
+        let command = [agent.program(), "meta-data".to_owned()];
+        let (code, said) = read_all(look(&command, WITHIN, &environment), &self.base, MOST_SAID)
+            .await
+            .map_err(|error| match error {
+                ExecError::Missing { path } => silence(format!(
+                    "there is no agent {} on this server; install the package that has it, such as \
+                     resource-agents",
+                    path.display()
+                )),
+                ExecError::Timeout { .. } => Silence { why: error.to_string(), late: true },
+                other => silence(other.to_string()),
+            })?;
+        let program = agent.program();
+        let nothing = || silence(format!("{program} printed no valid metadata (exit code {code})"));
+        metadata::read(&said).ok_or_else(nothing)
+    }
+
+    /// The agent's objection to a resource, from `validate-all`.
+    async fn refusal(&self, of: &Theirs<'_>) -> Option<String> {
+        let mut programs = of.kind.programs(of.name, Call::Validate)?.into_owned();
+        self.notes.tell(&mut programs.environment);
+        let check = programs.check?;
+        let look = look(&check.command, check.timeout.min(WITHIN), &programs.environment);
+        match read_all(look, &self.base, MOST_SAID).await {
+            // A busy machine is no reason to refuse a configuration.
+            Err(ExecError::Timeout { .. }) => None,
+            Ok((code, said)) => match OcfCode::of(code) {
+                OcfCode::Unfit | OcfCode::Misconfigured if code != 3 => Some(format!(
+                    "its agent refuses it: {} (exit code {code}): {}",
+                    OcfCode::meaning(code),
+                    complaint(&said)
+                )),
+                // Not every agent implements validation.
+                _ => None,
+            },
+            Err(error) => Some(format!("its agent could not check it: {error}")),
+        }
+    }
+
+    /// Validates the groups' OCF resources against their agents and the agents' metadata.
+    pub(super) async fn problems(&self, groups: &BTreeMap<GroupName, GroupConfig>) -> Vec<String> {
+        let mut told = BTreeSet::new();
+        // Instances of one resource are identical, so check only one.
+        let all: Vec<_> = groups.values().flat_map(theirs).filter(|one| told.insert(one.name)).collect();
+        let types: BTreeSet<&TypeName> = all.iter().map(|one| &one.typed.name).collect();
+        let said = types.into_iter().map(|name| async move { (name, self.metadata(name).await) });
+        let said: BTreeMap<&TypeName, Result<Metadata, Silence>> = join_all(said).await.into_iter().collect();
+        let found = all.iter().map(|one| {
+            let found = match said.get(&one.typed.name) {
+                Some(Ok(metadata)) => wrong(metadata, one.typed),
+                Some(Err(silence)) if !silence.late => vec![silence.why.clone()],
+                _ => Vec::new(),
+            };
+            async move {
+                // The agent may need files on a disk that is not mounted here now.
+                let asked = found.is_empty() && !one.beside_a_disk;
+                let refused = if asked { self.refusal(one).await } else { None };
+                let say =
+                    |what: String| format!("resource {} ({}): {what} (TSK-1080)", one.name, one.typed.name);
+                found.into_iter().chain(refused).map(say).collect::<Vec<_>>()
+            }
+        });
+        join_all(found).await.into_iter().flatten().collect()
+    }
+
+    /// Whether the agent can reload these parameters while the resource runs.
+    pub(super) async fn takes(&self, name: &TypeName, parameters: &BTreeSet<String>) -> bool {
+        let Ok(said) = self.metadata(name).await else { return false };
+        let reloadable =
+            |name: &String| said.parameters.iter().any(|one| one.name == *name && one.reloadable);
+        said.actions.contains("reload-agent") && parameters.iter().all(reloadable)
+    }
+
+    /// The agent's description and parameters.
+    pub(super) async fn describe(&self, name: &TypeName) -> Result<(String, Vec<AttributeView>), String> {
+        let said = self.metadata(name).await.map_err(|silence| silence.why)?;
+        let view = |one: Parameter| AttributeView {
+            name: format!("{PARAMETER}{}", one.name),
+            kind: one.kind,
+            default: Some(one.default).filter(|default| !default.is_empty()),
+            required: one.required,
+            min: None,
+            max: None,
+            from: name.clone(),
+            comment: one.about,
+        };
+        Ok((said.about, said.parameters.into_iter().map(view).collect()))
+    }
+}
+
+/// Extracts an agent's error message. Its log is preferred, because the exit reason often says less.
+pub(super) fn complaint(said: &str) -> &str {
+    let last = |mark: &'static str| said.lines().rev().find_map(|line| Some(line.split_once(mark)?.1.trim()));
+    let first = || said.lines().map(str::trim).find(|line| !line.is_empty());
+    last("ERROR: ").or_else(|| last(REASON)).or_else(first).unwrap_or("no reason given")
+}
+
+/// A resource with an OCF agent.
+struct Theirs<'a> {
+    name: &'a ResourceName,
+    kind: &'a ResourceKind,
+    typed: &'a TypedConfig,
+    beside_a_disk: bool,
+}
+
+fn theirs(group: &GroupConfig) -> impl Iterator<Item = Theirs<'_>> {
+    let beside_a_disk = group.resources.values().any(|other| other.kind.is_storage());
+    group.resources.iter().filter_map(move |(name, resource)| match &resource.kind {
+        ResourceKind::Typed(typed) if OcfAgent::of(typed.name.as_str()).is_some() => {
+            Some(Theirs { name, kind: &resource.kind, typed, beside_a_disk })
+        }
+        _ => None,
+    })
+}
+
+/// Checks a resource's parameters against the agent's metadata.
+fn wrong(metadata: &Metadata, typed: &TypedConfig) -> Vec<String> {
+    let given: BTreeMap<&str, String> = parameters(typed).collect();
+    let names = || metadata.parameters.iter().map(|one| one.name.as_str());
+    let mut found = Vec::new();
+    let unknown = given.keys().filter(|name| !names().any(|known| known == **name));
+    found.extend(unknown.map(|name| not_there(name, &names().collect::<Vec<_>>())));
+    found.extend(metadata.parameters.iter().filter_map(|one| {
+        let is_needed = one.required && one.default.is_empty();
+        against(&one.name, &one.kind, is_needed, &one.about, given.get(one.name.as_str()).map(String::as_str))
+    }));
+    found
+}
+
+/// The parameters of a locally installed agent, for callers without a node.
+pub async fn told_here(name: &TypeName) -> Result<Vec<AttributeView>, String> {
+    // `meta-data` writes no state.
+    let nowhere = std::env::temp_dir();
+    let notes = Notes { folder: nowhere.clone(), commands: nowhere.clone(), data: nowhere.clone() };
+    Ok(OcfAgents { notes, base: nowhere }.describe(name).await?.1)
+}
+
+#[cfg(test)]
+mod tests {
+    use tasuki_core::config::Value;
+
+    use super::*;
+
+    #[test]
+    fn an_agent_complains_by_its_log_or_by_its_reason() {
+        let log = "Dec 23 17:00:51 ERROR: IP address [x] not valid.\nocf-exit-reason:[findif] failed\n";
+        assert_eq!(complaint(log), "IP address [x] not valid.");
+        assert_eq!(complaint("INFO: a\nocf-exit-reason:no such file\nmore"), "no such file");
+        assert_eq!(complaint("\n it cannot\nmore"), "it cannot");
+        assert_eq!(complaint(""), "no reason given");
+    }
+
+    #[test]
+    fn each_wrong_parameter_is_told_with_what_there_is() {
+        let one = |name: &str, required, kind: &str| Parameter {
+            name: name.into(),
+            required,
+            kind: kind.into(),
+            about: "what it is".into(),
+            ..Parameter::default()
+        };
+        let parameters =
+            vec![one("ip", true, "string"), one("size", false, "integer"), one("on", false, "boolean")];
+        let metadata = Metadata { parameters, ..Metadata::default() };
+        let of = |values: &[(&str, Value)]| {
+            let values = values.iter().map(|(name, value)| (format!("parameters.{name}"), value.clone()));
+            let typed =
+                TypedConfig { name: "ocf:x:y".into(), values: values.collect(), per_server: BTreeMap::new() };
+            wrong(&metadata, &typed)
+        };
+        let text = |text: &str| Value::String(text.into());
+        assert_eq!(of(&[("ip", text("a")), ("size", text("3")), ("on", Value::Boolean(true))]), [""; 0]);
+        assert_eq!(
+            of(&[("ipp", text("a")), ("size", text("much")), ("on", text("maybe"))]),
+            [
+                "there is no parameter `ipp`; did you mean `ip`?",
+                "parameter `ip` is missing: what it is",
+                "parameter `size` is `much`; it has to be integer",
+                "parameter `on` is `maybe`; it has to be boolean",
+            ]
+        );
+        assert_eq!(
+            of(&[("ip", text("a")), ("colour", text("red"))]),
+            ["there is no parameter `colour`; it has ip, size, on"]
+        );
+    }
+}

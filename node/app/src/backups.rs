@@ -1,0 +1,69 @@
+//! Backs up the registry, and restores the desired state from a backup.
+
+use std::time::Duration;
+
+use tasuki_core::registry::{Key, Level, wishes::Wishes};
+
+use super::{
+    App, AppError, Caller, Role,
+    config::{parse, text::Wanted},
+    plan::Supposed,
+    versions::{Rollback, difference, present},
+    votes, wall_now,
+};
+use crate::local::backups::Backup;
+
+/// How long to wait for the members of a new cluster to report the feature level that a restore needs.
+const LEVEL_WITHIN: Duration = Duration::from_secs(5);
+
+impl App {
+    /// The registry as applied on this server, in the backup file format. Includes all secrets.
+    ///
+    /// # Errors
+    /// Not allowed, or there is no registry yet.
+    pub fn registry_backup(&self, by: &Caller) -> Result<Vec<u8>, AppError> {
+        by.must_be(Role::Admin)?;
+        let backup = Backup::of(&self.applied(), &self.node.status().server, wall_now());
+        let backup = backup.ok_or_else(|| AppError::Failed("the registry is still empty".to_owned()))?;
+        backup
+            .written()
+            .map_err(|error| AppError::Failed(format!("cannot serialise the registry as JSON: {error}")))
+    }
+
+    /// Shows the effect of a restore, and applies it if `confirmed`. Restores the configuration `text`, which
+    /// every server validates first, and which groups are online. Runtime state is unchanged (R35).
+    ///
+    /// # Errors
+    /// Not allowed, no quorum, an invalid configuration, or a refusal by the registry or a server.
+    pub async fn registry_restore(
+        &self,
+        by: &Caller,
+        text: &str,
+        file: &str,
+        wishes: Option<Wishes>,
+        confirmed: bool,
+    ) -> Result<Rollback, AppError> {
+        by.must_be(Role::Admin)?;
+        let wishes = wishes.ok_or_else(|| {
+            AppError::Invalid("`wishes` is missing: it specifies which groups are online".to_owned())
+        })?;
+        let (config, warnings) = parse(text, file)?;
+        let mut state = self.node.read().await?;
+        if state.is_soon_at(Level::ACCESS) {
+            let mut states = self.node.watch();
+            let risen = states.wait_for(|state| state.level() >= Level::ACCESS);
+            // After a timeout, the refusal names the members that have not reported.
+            let _ = tokio::time::timeout(LEVEL_WITHIN, risen).await;
+            state = self.node.read().await?;
+        }
+        votes::same_files(&state, &config)?;
+        let diff = difference(&present(&state)?, &config, "now", file);
+        let supposed =
+            Supposed { config: Some(config.clone()), wishes: Some(wishes.clone()), ..Supposed::default() };
+        let plan = self.plan_forecast(by, &supposed).await?;
+        let read = vec![(Key::Configuration, state.revision_of(&Key::Configuration))];
+        let wanted = Wanted::Again(text, &wishes);
+        let push = self.adopt_from(by, &state, config, warnings, !confirmed, read, wanted).await?;
+        Ok(Rollback { diff, plan, push })
+    }
+}

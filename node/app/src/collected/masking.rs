@@ -1,0 +1,90 @@
+//! Redacts passwords from streamed files. A password may span two chunks.
+
+use super::Found;
+use crate::secrets::Secrets;
+
+pub(super) struct Masking {
+    secrets: Secrets,
+    /// The current file, with the trailing bytes that may begin a password.
+    held: Option<Found>,
+}
+
+impl Masking {
+    pub(super) fn new(secrets: Secrets) -> Self {
+        Self { secrets, held: None }
+    }
+
+    /// Returns the data that is safe to send after this chunk. `None` flushes the rest.
+    pub(super) fn after(&mut self, next: Option<Found>) -> Vec<Found> {
+        let mut out = Vec::new();
+        let mut held = self.held.take();
+        if held.as_ref().map(|held| &held.file) != next.as_ref().map(|next| &next.file) {
+            out.extend(held.take().map(|Found { file, mut data }| {
+                let data = self.secrets.masked(&mut data, true);
+                Found { file, data }
+            }));
+        }
+        if let Some(Found { file, data: more }) = next {
+            let mut data = held.map_or_else(Vec::new, |held| held.data);
+            data.extend(more);
+            let sure = self.secrets.masked(&mut data, false);
+            if !sure.is_empty() {
+                out.push(Found { file: file.clone(), data: sure });
+            }
+            self.held = Some(Found { file, data });
+        }
+        out
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    /// The redacted output, file by file.
+    fn masked(secrets: &[&str], pieces: &[(&str, &str)]) -> Vec<(String, String)> {
+        let secrets = Secrets::known(secrets.iter().map(|secret| (*secret).to_owned()).collect());
+        let mut masking = Masking::new(secrets);
+        let pieces = pieces.iter().map(|(file, data)| Found { file: (*file).into(), data: (*data).into() });
+        let mut files: Vec<(String, String)> = Vec::new();
+        for found in pieces.map(Some).chain([None]).flat_map(|piece| masking.after(piece)) {
+            let data = String::from_utf8_lossy(&found.data).into_owned();
+            match files.last_mut().filter(|(last, _)| *last == found.file) {
+                Some((_, text)) => text.push_str(&data),
+                None => files.push((found.file, data)),
+            }
+        }
+        files
+    }
+
+    #[test]
+    fn a_password_is_found_in_two_pieces_but_not_in_two_files() {
+        let pieces = [("a", "say hun"), ("a", "ter2"), ("b", ""), ("c", "hun"), ("d", "ter2")];
+        let of = |file: &str, text: &str| (file.to_owned(), text.to_owned());
+        let wanted = [of("a", "say ***"), of("b", ""), of("c", "hun"), of("d", "ter2")];
+        assert_eq!(masked(&["hunter2"], &pieces), wanted);
+    }
+
+    proptest! {
+        #[test]
+        fn where_a_file_is_cut_does_not_matter(
+            text in "[abc ]{0,80}",
+            cuts in proptest::collection::vec(0_usize..80, 0..6),
+        ) {
+            let secrets = ["abcab", "cab", "aaaa"];
+            let mut cuts: Vec<usize> = cuts.into_iter().map(|cut| cut.min(text.len())).collect();
+            cuts.sort_unstable();
+            cuts.push(text.len());
+            let mut from = 0;
+            let pieces: Vec<(&str, &str)> = cuts
+                .into_iter()
+                .map(|to| ("a", &text[std::mem::replace(&mut from, to)..to]))
+                .collect();
+            let whole = masked(&secrets, &[("a", &text)]);
+            prop_assert_eq!(&masked(&secrets, &pieces), &whole);
+            prop_assert!(!secrets.iter().any(|secret| whole[0].1.contains(secret)), "{:?}", whole);
+        }
+    }
+}

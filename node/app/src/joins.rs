@@ -1,0 +1,159 @@
+//! The member's side of `tasuki cluster join`.
+
+use std::net::IpAddr;
+
+use tasuki_core::{
+    config::{ClusterConfig, HeartbeatPath},
+    ids::{Incarnation, RaftId, ServerName},
+    registry::{
+        Author, Command, Level, Refusal, State,
+        admission::{Entry, Knock},
+        state::Joiner,
+    },
+    time::WallTime,
+};
+use tasuki_identity::{Token, Welcome, key_sent};
+
+use super::{App, AppError, bootstrap::Member, membership::MembershipError, secrets, wall_now};
+use crate::local::witness::WitnessError;
+
+/// The reply to a successful join.
+#[derive(Clone)]
+pub struct Admission {
+    /// Its identity, and the keys that all servers share.
+    pub welcome: Welcome,
+    pub config: ClusterConfig,
+    /// The members, the new one included.
+    pub members: Vec<Member>,
+}
+
+/// A server's request to join.
+#[derive(Clone)]
+pub struct JoinRequest {
+    /// The token's public part.
+    pub token_id: String,
+    /// The token's secret part.
+    pub secret: String,
+    pub server: ServerName,
+    /// The public half of its key.
+    pub public_key: Vec<u8>,
+    /// It joins as a witness.
+    pub witness: bool,
+    /// The highest feature level that it supports.
+    pub level: Level,
+    /// When it first asked, if it can accept a repeat of a lost reply.
+    pub began: Option<WallTime>,
+}
+
+/// Limits concurrent joins: the call is unauthenticated, and each costs a quorum read.
+pub(super) const AT_A_TIME: usize = 4;
+
+impl App {
+    /// Admits a server that presents a token. A registry command consumes the token, so it works once even if
+    /// it is presented to several members at the same time. Invalid requests are never proposed, so they
+    /// cause no disk writes on voters.
+    ///
+    /// # Errors
+    /// A token that is unknown, used, expired or for another server; no such server, or one that is up; no
+    /// quorum.
+    pub async fn cluster_join(&self, request: JoinRequest) -> Result<Admission, AppError> {
+        let JoinRequest { token_id, secret, server, public_key, witness, level, began } = request;
+        let _turn = self.joins.acquire().await;
+        let before = self.node.read().await?;
+        let by = Joiner { key: key_sent(&public_key), began };
+        let digest = Token::digest_of(&secret);
+        let knock = Knock { token: &token_id, digest: &digest, server: &server, by: Some(&by) };
+        let entry = before.lets_in(&knock, wall_now()).map_err(not_let_in)?;
+        if level < before.level() {
+            return Err(Refusal::TooOld { server, speaks: level, level: before.level() }.into());
+        }
+        let role = before.servers.get(&server).map(|entry| entry.config.value.role).unwrap_or_default();
+        let is_server = role.runs_groups();
+        if is_server == witness {
+            let cluster = before.settings.as_ref().map_or_else(String::new, |s| s.value.name.clone());
+            return Err(
+                WitnessError::OtherRole { name: server.to_string(), cluster, server: is_server }.into()
+            );
+        }
+        // Sign first, so that a key that cannot be signed does not consume the token.
+        let last = before.presence(&server).map_or(Incarnation(0), |presence| presence.incarnation);
+        let addresses = addresses_of(&before, &server);
+        let mut welcome = self.authority.issue(&server, RaftId(0), &addresses, &public_key, last)?;
+        let state = match entry {
+            Entry::Again(raft_id) => {
+                welcome.raft_id = raft_id;
+                before
+            }
+            Entry::Anew => {
+                let (token, author) = (token_id, Author::Server(server.clone()));
+                let command = match before.level() >= Level::ACCESS {
+                    true => Command::JoinByKey { token, digest, server, by },
+                    false => Command::Join { token, digest, server },
+                };
+                let accepted = self.propose_as(author, command, None, Vec::new()).await.map_err(|error| {
+                    // A concurrent request got there first.
+                    if let AppError::Refused(refusal) = error { not_let_in(refusal) } else { error }
+                })?;
+                welcome.raft_id = accepted.raft_id.ok_or_else(|| {
+                    AppError::Failed("the registry assigned no Raft id for this join".to_owned())
+                })?;
+                let state = self.applied();
+                if state.revision < accepted.revision { self.node.read().await? } else { state }
+            }
+        };
+        let mut config = state
+            .config()
+            .ok_or_else(|| AppError::Failed("the registry has no configuration yet".to_owned()))?;
+        let welcome = welcome.for_role(role)?;
+        if witness {
+            // A witness may run on a less trusted machine.
+            config = secrets::without(&config);
+        }
+        Ok(Admission { welcome, members: members(&state), config })
+    }
+}
+
+/// Adds a remedy to the refusal to replace a running server.
+fn not_let_in(refusal: Refusal) -> AppError {
+    match refusal {
+        Refusal::StillUp(server) => MembershipError::Runs(server).into(),
+        other => other.into(),
+    }
+}
+
+/// A server's addresses in the order of the heartbeat paths, then its other ones.
+#[must_use]
+pub fn addresses_of(state: &State, server: &ServerName) -> Vec<IpAddr> {
+    let (Some(entry), Some(settings)) = (state.servers.get(server), state.settings.as_ref()) else {
+        return Vec::new();
+    };
+    let by_network = &entry.config.value.addresses;
+    let paths = settings.value.heartbeats.iter().filter_map(|path| match path {
+        HeartbeatPath::Lan { network } => by_network.get(network),
+        HeartbeatPath::Com { .. } | HeartbeatPath::Disk { .. } => None,
+    });
+    let mut addresses: Vec<IpAddr> = Vec::new();
+    for address in paths.chain(by_network.values()) {
+        if !addresses.contains(address) {
+            addresses.push(*address);
+        }
+    }
+    addresses
+}
+
+/// Every server that has joined.
+fn members(state: &State) -> Vec<Member> {
+    let port = state.settings.as_ref().map_or(0, |settings| settings.value.port);
+    state
+        .servers
+        .keys()
+        .filter_map(|server| {
+            Some(Member {
+                server: server.clone(),
+                raft_id: state.presence(server)?.raft_id,
+                addresses: addresses_of(state, server),
+                port: state.servers.get(server)?.config.value.role.port().unwrap_or(port),
+            })
+        })
+        .collect()
+}

@@ -1,0 +1,251 @@
+//! The service layer: one method for each operation, named as on the command line. Front ends only translate
+//! to and from these methods.
+//!
+//! Reads come from the registry (confirmed by a quorum where it matters) and from this server's view. Writes
+//! are registry commands through the leader. A long operation returns the revision that started it, without
+//! blocking.
+
+pub mod access;
+pub mod alerts;
+mod backups;
+pub mod bootstrap;
+pub mod caller;
+pub mod certified;
+pub mod claims;
+pub mod clocks;
+pub mod clusters;
+pub mod collected;
+pub mod config;
+pub mod consequences;
+pub mod difference;
+pub mod edits;
+pub mod error;
+pub mod events;
+pub mod explain;
+pub mod fences;
+pub mod groups;
+mod grpc_status;
+pub mod health;
+pub mod history;
+pub mod intentions;
+pub mod joins;
+pub mod keys;
+pub mod local;
+pub mod membership;
+pub mod mirrors;
+pub mod monitors;
+pub mod notes;
+pub mod ocf_parameters;
+pub mod old;
+mod passwords;
+pub mod plan;
+pub mod pools;
+pub mod ports;
+pub mod profile;
+pub mod registry;
+pub mod replay;
+pub mod resources;
+pub mod secrets;
+pub mod servers;
+pub mod stack;
+pub mod stand_in;
+pub mod status;
+pub mod times;
+pub mod types;
+mod user_space;
+pub mod versions;
+pub mod votes;
+pub mod web;
+
+use std::{path::PathBuf, sync::Arc, time::Duration};
+
+use tasuki_actors::handle::Accepted;
+use tasuki_core::{
+    ids::Revision,
+    reason::Reason,
+    registry::{Author, Command, Key, Level, State},
+    time::WallTime,
+    wall_clock::Standing,
+};
+pub use tasuki_system::clock::wall_now;
+use tokio::sync::{Semaphore, watch};
+
+pub use self::{
+    caller::{BY_CERTIFICATE, Caller, Role},
+    error::{AppError, Kind},
+    ports::{Authority, Fleet, Node},
+};
+
+/// The maximum length of an operator's reason, in characters.
+const MOST_WORDS: usize = 200;
+/// How long a reply waits for this server to apply an accepted change.
+const OWN_WRITE: Duration = Duration::from_secs(2);
+
+/// All operations that front ends can call on this node. Cheap to clone.
+#[derive(Clone)]
+pub struct App {
+    node: Arc<dyn Node>,
+    fleet: Arc<dyn Fleet>,
+    authority: Arc<dyn Authority>,
+    scripts: PathBuf,
+    votes: Option<Arc<dyn votes::Votes>>,
+    mirrors: Option<Arc<dyn mirrors::Mirrors>>,
+    files: Option<Arc<dyn mirrors::FileFinder>>,
+    resources: Option<Arc<dyn ports::ResourceCheck>>,
+    machine: Option<Arc<dyn ports::Machine>>,
+    web: Option<Arc<web::Door>>,
+    /// The clock's synchronisation state, if it follows other servers.
+    clock: Option<watch::Receiver<Standing>>,
+    guarded: stack::Guarded,
+    /// Limits concurrent joins.
+    joins: Arc<Semaphore>,
+    unlisted: Arc<access::Unlisted>,
+    stranded: Arc<status::Stranded>,
+    /// The node's start time.
+    started: tasuki_core::time::WallTime,
+}
+
+impl App {
+    /// `scripts` is the directory against which the configuration's relative script paths are resolved.
+    pub fn new(
+        node: Arc<dyn Node>,
+        fleet: Arc<dyn Fleet>,
+        authority: Arc<dyn Authority>,
+        scripts: PathBuf,
+    ) -> Self {
+        let (votes, mirrors, files, resources) = (None, None, None, None);
+        let (machine, web, clock) = (None, None, None);
+        let (joins, started) = (Arc::new(Semaphore::new(joins::AT_A_TIME)), wall_now());
+        let (unlisted, stranded) = (Arc::default(), Arc::default());
+        Self {
+            node,
+            fleet,
+            authority,
+            scripts,
+            votes,
+            mirrors,
+            files,
+            resources,
+            machine,
+            web,
+            clock,
+            guarded: stack::Guarded::default(),
+            joins,
+            unlisted,
+            stranded,
+            started,
+        }
+    }
+
+    #[must_use]
+    pub fn with_votes(self, votes: Arc<dyn votes::Votes>) -> Self {
+        Self { votes: Some(votes), ..self }
+    }
+
+    #[must_use]
+    pub fn with_mirrors(self, mirrors: Arc<dyn mirrors::Mirrors>) -> Self {
+        Self { mirrors: Some(mirrors), ..self }
+    }
+
+    #[must_use]
+    pub fn with_files(self, files: Arc<dyn mirrors::FileFinder>) -> Self {
+        Self { files: Some(files), ..self }
+    }
+
+    #[must_use]
+    pub fn with_resources(self, resources: Arc<dyn ports::ResourceCheck>) -> Self {
+        Self { resources: Some(resources), ..self }
+    }
+
+    #[must_use]
+    pub fn with_machine(self, machine: Arc<dyn ports::Machine>) -> Self {
+        Self { machine: Some(machine), ..self }
+    }
+
+    #[must_use]
+    pub fn with_guard(self, guarded: stack::Guarded) -> Self {
+        Self { guarded, ..self }
+    }
+
+    #[must_use]
+    pub fn with_web(self, web: Arc<web::Door>) -> Self {
+        Self { web: Some(web), ..self }
+    }
+
+    /// The registry as this server has applied it.
+    #[must_use]
+    pub fn applied(&self) -> Arc<State> {
+        self.node.watch().borrow().clone()
+    }
+
+    /// Follows the registry as this server applies it.
+    #[must_use]
+    pub fn watch(&self) -> tokio::sync::watch::Receiver<Arc<State>> {
+        self.node.watch()
+    }
+
+    /// Proposes a command in an operator's name. Waits a bounded time for this server to apply it, so that
+    /// the caller can read its own write.
+    async fn propose(&self, by: &Caller, command: Command) -> Result<Accepted, AppError> {
+        self.propose_on(by, command, Vec::new()).await
+    }
+
+    /// Like [`App::propose`], with the operator's reason, which may be empty.
+    async fn propose_because(
+        &self,
+        by: &Caller,
+        command: Command,
+        because: String,
+    ) -> Result<Accepted, AppError> {
+        if because.is_empty() {
+            return self.propose(by, command).await;
+        }
+        if because.chars().count() > MOST_WORDS || because.chars().any(char::is_control) {
+            return Err(AppError::Invalid(format!(
+                "a reason must be one line of at most {MOST_WORDS} characters"
+            )));
+        }
+        let said = Reason::said(because).ok_or_else(|| self.applied().not_yet(Level::OWN_WORDS))?;
+        self.propose_with(by, command, Some(said), Vec::new()).await
+    }
+
+    /// Like [`App::propose`], but refused if a key in `read` has changed since (R12).
+    async fn propose_on(
+        &self,
+        by: &Caller,
+        command: Command,
+        read: Vec<(Key, Revision)>,
+    ) -> Result<Accepted, AppError> {
+        self.propose_with(by, command, None, read).await
+    }
+
+    async fn propose_with(
+        &self,
+        by: &Caller,
+        command: Command,
+        reason: Option<Reason>,
+        read: Vec<(Key, Revision)>,
+    ) -> Result<Accepted, AppError> {
+        self.propose_as(Author::Operator(by.name.clone()), command, reason, read).await
+    }
+
+    async fn propose_as(
+        &self,
+        author: Author,
+        command: Command,
+        reason: Option<Reason>,
+        read: Vec<(Key, Revision)>,
+    ) -> Result<Accepted, AppError> {
+        let accepted = self.node.propose(author, command, reason, read).await?;
+        let mut registry = self.node.watch();
+        let applied = registry.wait_for(|state| state.revision >= accepted.revision);
+        // The change was accepted, even if this server lags.
+        let _behind = tokio::time::timeout(OWN_WRITE, applied).await;
+        Ok(accepted)
+    }
+}
+
+/// The wall-clock time after `span`.
+fn wall_after(span: Duration) -> WallTime {
+    WallTime(wall_now().0.saturating_add(u64::try_from(span.as_millis()).unwrap_or(u64::MAX)))
+}

@@ -1,0 +1,122 @@
+//! The backup directory of a server. Backups are written atomically, and only their owner can read them.
+//!
+//! ```text
+//! DATA/backups/auto_20261224_080000.registry       automatic
+//! DATA/backups/manual_20261224_091512.registry     manual; never pruned
+//! ```
+
+use std::{
+    ffi::OsString,
+    fs, io,
+    os::unix::fs::DirBuilderExt as _,
+    path::{Path, PathBuf},
+};
+
+use serde::Serialize;
+use tasuki_core::time::WallTime;
+
+use super::{Backup, BackupError, Origin, origin_of};
+use crate::local::registry::{digits_of, write_by_way_of};
+
+const ENDING: &str = "registry";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Kind {
+    Auto,
+    Manual,
+}
+
+impl Kind {
+    /// The prefix of its file names.
+    #[must_use]
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Auto => "auto",
+            Self::Manual => "manual",
+        }
+    }
+}
+
+/// A backup in the directory.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Kept {
+    pub kind: Kind,
+    pub path: PathBuf,
+    /// Its size in bytes.
+    pub size: u64,
+    #[serde(flatten)]
+    pub origin: Origin,
+}
+
+fn folder(data: &Path) -> PathBuf {
+    data.join("backups")
+}
+
+/// This server's backups, newest first. Other files are ignored.
+///
+/// # Errors
+/// When the directory cannot be read.
+pub fn kept(data: &Path) -> Result<Vec<Kept>, BackupError> {
+    let folder = folder(data);
+    let entries = match fs::read_dir(&folder) {
+        Ok(entries) => entries,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        Err(source) => return Err(BackupError::file(&folder, source)),
+    };
+    let mut all: Vec<Kept> = entries.filter_map(|entry| one(entry.ok()?.path())).collect();
+    all.sort_by(|a, b| (b.origin.at, &b.path).cmp(&(a.origin.at, &a.path)));
+    Ok(all)
+}
+
+fn one(path: PathBuf) -> Option<Kept> {
+    if path.extension()? != ENDING {
+        return None;
+    }
+    let name = path.file_name()?.to_str()?;
+    let kind = [Kind::Auto, Kind::Manual].into_iter().find(|kind| name.starts_with(kind.word()))?;
+    let (origin, size) = (origin_of(&path).ok()?, path.metadata().ok()?.len());
+    Some(Kept { kind, path, size, origin })
+}
+
+/// Stores a backup in the directory.
+///
+/// # Errors
+/// When it cannot be written.
+pub fn keep(data: &Path, kind: Kind, backup: &Backup, written: &[u8]) -> Result<Kept, BackupError> {
+    let folder = folder(data);
+    let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(&folder);
+    made.map_err(|source| BackupError::file(&folder, source))?;
+    let mut second = backup.origin.at.0 / 1000;
+    // A second backup within the same second gets the next free name.
+    let path = loop {
+        let digits = digits_of(WallTime(second * 1000));
+        let path = folder.join(format!("{}_{digits}.{ENDING}", kind.word()));
+        if !path.exists() {
+            break path;
+        }
+        second += 1;
+    };
+    write_to(&path, written)?;
+    Ok(Kept { kind, path, size: written.len() as u64, origin: backup.origin.clone() })
+}
+
+/// Writes a backup to a given path. Overwrites only an older backup or an empty file.
+///
+/// # Errors
+/// When another file is there, or it cannot be written.
+pub fn write_to(place: &Path, written: &[u8]) -> Result<(), BackupError> {
+    let failed = |source| BackupError::file(place, source);
+    let path = std::path::absolute(place).map_err(failed)?;
+    match fs::symlink_metadata(&path) {
+        Ok(there) if !there.is_file() || there.len() > 0 && origin_of(&path).is_err() => {
+            return Err(BackupError::Taken(place.to_owned()));
+        }
+        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(failed(error)),
+        _ => {}
+    }
+    let mut draft = OsString::from(".");
+    draft.push(path.file_name().ok_or_else(|| failed(io::ErrorKind::IsADirectory.into()))?);
+    draft.push(".new");
+    write_by_way_of(&path.with_file_name(draft), &path, written).map_err(failed)
+}

@@ -1,0 +1,175 @@
+//! Backups of the cluster registry: its whole content at one revision, in a self-describing file.
+//!
+//! ```text
+//! tasuki-registry-backup sha256:…                      checksum of the rest
+//! {"format":1,"cluster":"office","revision":812,…}     origin
+//! {"lineage":…,"servers":…}                            the registry
+//! ```
+//!
+//! The file contains passwords, so only its owner may read it. Every later version can read it, since it uses
+//! the format of the registry's snapshots.
+
+mod by_itself;
+mod error;
+mod folder;
+
+use std::{
+    fs::{self, File},
+    io::{BufRead as _, BufReader, Read as _},
+    path::Path,
+};
+
+use serde::{Deserialize, Serialize};
+use tasuki_core::{
+    config::ClusterConfig,
+    format::{Mark, Marked},
+    ids::{Lineage, Revision, ServerName},
+    registry::{Level, State, level::KNOWN},
+    time::WallTime,
+};
+
+pub use self::{
+    by_itself::keep_making,
+    error::BackupError,
+    folder::{Kept, Kind, keep, kept, write_to},
+};
+use crate::local::registry::checksum;
+
+const MAGIC: &str = "tasuki-registry-backup";
+/// An upper bound on the length of the first two lines.
+const MOST_HEAD: u64 = 64 << 10;
+
+/// Where a backup comes from.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Origin {
+    pub cluster: String,
+    /// The cluster ID.
+    pub lineage: Lineage,
+    /// The last change in it.
+    pub revision: Revision,
+    /// When it was made.
+    pub at: WallTime,
+    /// The server whose copy of the registry it is.
+    pub server: ServerName,
+    /// The registry's feature level.
+    pub level: Level,
+}
+
+/// A registry backup in memory.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Backup {
+    pub origin: Origin,
+    pub state: State,
+}
+
+impl Backup {
+    /// Backs up a server's copy of the registry; `None` if that is empty.
+    #[must_use]
+    pub fn of(state: &State, server: &ServerName, at: WallTime) -> Option<Self> {
+        let origin = Origin {
+            cluster: state.settings.as_ref()?.value.name.clone(),
+            lineage: state.lineage.clone()?,
+            revision: state.revision,
+            at,
+            server: server.clone(),
+            level: state.level(),
+        };
+        // Incomplete multi-part changes and cached replies are useless in a backup.
+        let state = State { answered: Default::default(), parts: Default::default(), ..state.clone() };
+        Some(Self { origin, state })
+    }
+
+    /// Serialises the backup in its file format.
+    ///
+    /// # Errors
+    /// When the registry cannot be written as JSON.
+    pub fn written(&self) -> Result<Vec<u8>, serde_json::Error> {
+        let mut body = serde_json::to_vec(&Marked::new(&self.origin))?;
+        body.push(b'\n');
+        serde_json::to_writer(&mut body, &self.state)?;
+        body.push(b'\n');
+        let mut whole = format!("{MAGIC} {}\n", checksum(&body)).into_bytes();
+        whole.append(&mut body);
+        Ok(whole)
+    }
+
+    /// Parses a backup and verifies its checksum.
+    ///
+    /// # Errors
+    /// A description of the defect.
+    pub fn read(bytes: &[u8]) -> Result<Self, String> {
+        let (first, body) = cut(bytes).ok_or(NO_BACKUP)?;
+        let sum = sum_in(first).ok_or(NO_BACKUP)?;
+        if checksum(body) != sum {
+            return Err("it is damaged: its content does not match its checksum".to_owned());
+        }
+        let (head, state) = cut(body).ok_or(NO_BACKUP)?;
+        let origin = origin_in(head)?;
+        let state = serde_json::from_slice(state).map_err(|error| format!("it cannot be read: {error}"))?;
+        Ok(Self { origin, state })
+    }
+
+    /// Reads a backup file.
+    ///
+    /// # Errors
+    /// When it cannot be read, or is not an intact backup.
+    pub fn open(file: &Path) -> Result<Self, BackupError> {
+        let bytes = fs::read(file).map_err(|source| BackupError::file(file, source))?;
+        Self::read(&bytes).map_err(|why| BackupError::No { file: file.to_owned(), why })
+    }
+
+    /// The configuration at the time of the backup.
+    #[must_use]
+    pub fn config(&self) -> Option<ClusterConfig> {
+        self.state.config()
+    }
+
+    /// The configuration as a file: the operator's text if that was stored.
+    #[must_use]
+    pub fn text(&self) -> Option<String> {
+        let config = self.config()?;
+        let last = self.state.versions.back().filter(|last| last.config == config);
+        let own = last.and_then(|last| last.text.clone()).filter(|text| !text.is_empty());
+        Some(own.unwrap_or_else(|| tasuki_config::to_toml(&config)))
+    }
+}
+
+const NO_BACKUP: &str = "it does not begin with a registry backup header";
+
+fn cut(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+    let end = bytes.iter().position(|byte| *byte == b'\n')?;
+    Some((&bytes[..end], &bytes[end + 1..]))
+}
+
+fn sum_in(first: &[u8]) -> Option<&str> {
+    std::str::from_utf8(first).ok()?.strip_prefix(MAGIC)?.strip_prefix(' ')
+}
+
+fn origin_in(head: &[u8]) -> Result<Origin, String> {
+    let unreadable = |error: serde_json::Error| format!("it cannot be read: {error}");
+    let _known: Mark = serde_json::from_slice(head).map_err(unreadable)?;
+    let origin: Origin = serde_json::from_slice(head).map_err(unreadable)?;
+    if origin.level > KNOWN {
+        return Err(format!(
+            "a newer version of Tasuki wrote it, at level {} of the registry; this one reads up to level {KNOWN}",
+            origin.level
+        ));
+    }
+    Ok(origin)
+}
+
+/// Reads only a file's header, without verifying the checksum.
+fn origin_of(file: &Path) -> Result<Origin, String> {
+    let opened = File::open(file).map_err(|error| error.to_string())?;
+    let mut lines = BufReader::new(opened.take(MOST_HEAD));
+    let mut line = || {
+        let mut line = Vec::new();
+        lines.read_until(b'\n', &mut line).map(|_| line).map_err(|error| error.to_string())
+    };
+    let first = line()?;
+    sum_in(first.trim_ascii_end()).ok_or(NO_BACKUP)?;
+    origin_in(&line()?)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,7 @@
+//! What a server or a witness keeps in its own data directory, outside the replicated registry.
+
+pub mod backups;
+pub mod profile;
+pub mod recover;
+pub mod registry;
+pub mod witness;

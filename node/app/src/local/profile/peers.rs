@@ -1,0 +1,77 @@
+//! Fetches the other servers' profiles from their last known addresses.
+
+use std::{net::SocketAddr, time::Duration};
+
+use futures::{StreamExt as _, stream::FuturesUnordered};
+use tasuki_core::{config::ClusterConfig, ids::ServerName};
+use tasuki_identity::Identity;
+use tasuki_proto::v1::{ShowProfileRequest, profile_client::ProfileClient};
+
+use super::{GIVEN_UP, ProfileError, SignedProfile};
+use crate::AppError;
+
+/// Bounds the delay at start-up. A guard that has restarted its node relies on this.
+const PATIENCE: Duration = Duration::from_millis(500);
+/// How long to wait for the other servers after the first reply.
+const AFTER_THE_FIRST: Duration = Duration::from_millis(100);
+
+/// The servers that respond as members of the same cluster.
+///
+/// # Errors
+/// When one of them reports that the cluster was recovered without this server.
+pub async fn who_answers(identity: &Identity, config: &ClusterConfig) -> Result<Vec<String>, ProfileError> {
+    Ok(ask(identity, config).await?.into_iter().map(|(_, from)| from).collect())
+}
+
+/// The valid profiles of the servers that respond, each with its source.
+///
+/// # Errors
+/// When one of them reports that the cluster was recovered without this server.
+pub(super) async fn ask(
+    identity: &Identity,
+    config: &ClusterConfig,
+) -> Result<Vec<(SignedProfile, String)>, ProfileError> {
+    let mut questions = FuturesUnordered::new();
+    for (name, server) in &config.servers {
+        if name == identity.server() || !server.role.runs_groups() {
+            continue;
+        }
+        for address in server.addresses.values() {
+            questions.push(ask_one(identity, name, SocketAddr::new(*address, config.settings.port)));
+        }
+    }
+    let mut answers = Vec::new();
+    let mut until = tokio::time::Instant::now() + PATIENCE;
+    while let Ok(Some((from, answer))) = tokio::time::timeout_at(until, questions.next()).await {
+        match answer {
+            Ok(Some(text)) => match SignedProfile::check(identity, &text, &from) {
+                Ok(signed) => {
+                    answers.push((signed, from));
+                    until = until.min(tokio::time::Instant::now() + AFTER_THE_FIRST);
+                }
+                Err(error) => tracing::warn!("{}: {error}", error.code()),
+            },
+            Ok(None) => {}
+            Err(AppError::Coded { code, message, remedy, .. }) if code == GIVEN_UP => {
+                return Err(ProfileError::GivenUp { from, why: message, remedy });
+            }
+            Err(why) => tracing::debug!("cannot fetch the profile from {from}: {why}"),
+        }
+    }
+    Ok(answers)
+}
+
+async fn ask_one(
+    identity: &Identity,
+    server: &ServerName,
+    address: SocketAddr,
+) -> (String, Result<Option<String>, AppError>) {
+    let call = async {
+        let endpoint = identity.way_to(server, address, PATIENCE)?;
+        let channel = endpoint.connect().await.map_err(|error| AppError::Unreachable(error.to_string()))?;
+        let answer = ProfileClient::new(channel).show(ShowProfileRequest {}).await;
+        let text = answer?.into_inner().signed_json;
+        Ok((!text.is_empty()).then_some(text))
+    };
+    (format!("{server} at {address}"), call.await)
+}

@@ -1,0 +1,99 @@
+//! Recovery from a registry backup, for when all servers have lost their data directories or this server's
+//! registry is unreadable.
+
+use std::{fs, net::SocketAddr, path::Path, time::Duration};
+
+use futures::future::join_all;
+use tasuki_core::{config::ClusterConfig, ids::ServerName};
+use tasuki_identity::{Identity, IdentityError, create_cluster};
+use tasuki_storage::registry::LeftOver;
+use tokio::{net::TcpStream, time::timeout};
+
+use super::{
+    Found,
+    place::{file, stage},
+};
+use crate::{
+    AppError,
+    error::Kind,
+    local::backups::{Backup, Origin},
+};
+
+/// The connection timeout for each server.
+const PATIENCE: Duration = Duration::from_secs(1);
+
+/// Uses a backup as the surviving state, and checks whether any server still responds. A server without an
+/// identity must be named in `server`. It gets a new certificate authority, which rejects all members of the
+/// old cluster.
+///
+/// # Errors
+/// When the backup is not for this server, or a file cannot be written.
+pub async fn look_into(data: &Path, backup: Backup, server: Option<ServerName>) -> Result<Found, AppError> {
+    let Backup { origin, state } = backup;
+    let config = state.config();
+    let config = config.ok_or_else(|| AppError::Invalid("the backup has no configuration".to_owned()))?;
+    let identity = match Identity::load(data) {
+        Ok(identity) => same(identity, &origin, server)?,
+        Err(IdentityError::Missing { .. }) => founder(data, &config, server)?,
+        Err(other) => return Err(other.into()),
+    };
+    if !config.servers.contains_key(identity.server()) {
+        return Err(AppError::NotFound {
+            kind: Kind::Server,
+            name: format!("{} in the backup", identity.server()),
+        });
+    }
+    let answers = who_listens(&config).await;
+    let last = state.last_raft_id.max(identity.raft_id());
+    let registry = LeftOver { state: state.long_after(last), last: origin.at };
+    Ok(Found { by_backup: true, ..Found::with(data, identity, origin.lineage, registry, answers) })
+}
+
+/// Requires the same cluster ID: epochs from another history do not bound those that this server has seen.
+fn same(identity: Identity, origin: &Origin, server: Option<ServerName>) -> Result<Identity, AppError> {
+    let me = identity.server();
+    if server.is_some_and(|server| server != *me) {
+        return Err(AppError::Invalid(format!("this is server {me}: omit --server")));
+    }
+    if *identity.lineage() != origin.lineage {
+        return Err(AppError::Invalid(format!(
+            "the backup is of another cluster, or from before a recovery, and {me} is still a member of cluster {}; it needs an empty data directory to start from this backup",
+            identity.cluster()
+        )));
+    }
+    Ok(identity)
+}
+
+/// Creates a new certificate authority in memory. Its files are written later, with the rest of the recovery.
+fn founder(data: &Path, config: &ClusterConfig, server: Option<ServerName>) -> Result<Identity, AppError> {
+    let servers = || config.servers.keys().map(ServerName::as_str).collect::<Vec<_>>().join(", ");
+    let server = server.ok_or_else(|| {
+        AppError::Invalid(format!(
+            "specify with --server which of the backup's servers this is: {}",
+            servers()
+        ))
+    })?;
+    let Some(entry) = config.servers.get(&server) else {
+        return Err(AppError::NotFound { kind: Kind::Server, name: format!("{server} in the backup") });
+    };
+    let addresses: Vec<_> = entry.addresses.values().copied().collect();
+    let place = stage(data);
+    let clear = || if place.exists() { fs::remove_dir_all(&place) } else { Ok(()) };
+    clear().map_err(|error| file(&place, error))?;
+    let made = create_cluster(&place, &config.settings.name, &server, &addresses)?;
+    clear().map_err(|error| file(&place, error))?;
+    Ok(made)
+}
+
+/// Any listener on a server's address and port, this server's included, counts as a running server.
+async fn who_listens(config: &ClusterConfig) -> Vec<String> {
+    let port = config.settings.port;
+    let places = config.runners().into_iter().flat_map(|(name, server)| {
+        server.addresses.values().map(move |address| (name, SocketAddr::new(*address, port)))
+    });
+    let asked = places.map(|(name, place)| async move {
+        let answers = timeout(PATIENCE, TcpStream::connect(place)).await;
+        matches!(answers, Ok(Ok(_))).then(|| format!("{name} at {place}"))
+    });
+    join_all(asked).await.into_iter().flatten().collect()
+}

@@ -1,0 +1,277 @@
+//! Forced recovery: the last surviving server continues alone with the state that it has (R24, R35).
+//!
+//! 1. [`look`] reads the surviving state without changing it, and [`Found::plan`] shows the outcome.
+//! 2. [`Found::prepare`] creates a new identity and registry in the staging directory `recovery`. The old
+//!    ones stay in force until its last write.
+//! 3. [`finish`] moves them into place. It can be interrupted and repeated; no node starts meanwhile.
+//!
+//! Tasuki cannot prove that the other servers are powered off. The operator confirms it by naming them.
+//!
+//! A server that has no data left, or an unreadable registry, recovers from a registry backup
+//! ([`look_into`]).
+
+mod disks;
+mod error;
+mod from_backup;
+mod place;
+mod plan;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs::{self, File, OpenOptions},
+    path::{Path, PathBuf},
+};
+
+use rustix::fs::{FlockOperation, flock};
+use tasuki_core::{
+    config::profile::Profile,
+    ids::{Epoch, Incarnation, Lineage, ServerName, VolumeName},
+    registry::{
+        Author,
+        anew::{Anew, Left, Standing, Survivor, begin_anew, floor},
+    },
+    time::WallTime,
+};
+use tasuki_identity::{Identity, IdentityError, next_incarnation};
+use tasuki_storage::{
+    OpenOptions as StoreOptions, StoreError,
+    raft_types::Member,
+    registry::{self, Expected, LeftOver},
+};
+
+use self::{disks::Disk, place::file};
+pub use self::{
+    error::RecoverError,
+    from_backup::look_into,
+    place::{Order, Recovered, finish, is_unfinished, unfinished},
+    plan::{DiskPlan, GroupPlan, Outcome, Plan},
+};
+use crate::{
+    AppError,
+    bootstrap::Bootstrap,
+    error::Exit,
+    joins::addresses_of,
+    local::profile::{SignedProfile, who_answers},
+    wall_now,
+};
+
+/// Prevents a concurrent start or recovery of this server.
+#[derive(Debug)]
+pub struct Lock(#[expect(dead_code, reason = "held until it is dropped")] File);
+
+impl Lock {
+    /// Takes the guard's lock.
+    ///
+    /// # Errors
+    /// When the guard is running.
+    pub fn take(data: &Path) -> Result<Self, AppError> {
+        let place = data.join("guard.lock");
+        let opened = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(&place);
+        let lock = opened.map_err(|error| file(&place, error))?;
+        flock(&lock, FlockOperation::NonBlockingLockExclusive).map_err(|_| RecoverError::Runs)?;
+        Ok(Self(lock))
+    }
+}
+
+/// The state that survives on a server.
+pub struct Found {
+    data: PathBuf,
+    identity: Identity,
+    /// The old cluster ID.
+    from: Lineage,
+    /// The registry comes from a backup.
+    by_backup: bool,
+    registry: LeftOver,
+    places: BTreeMap<VolumeName, PathBuf>,
+    disks: BTreeMap<VolumeName, Left>,
+    answers: Vec<String>,
+    /// The operator has named an upper bound of all epochs, so the clock need not be right.
+    has_bound: bool,
+}
+
+/// Reads a server's surviving state, and checks whether any other server responds.
+///
+/// # Errors
+/// When there is no usable state.
+pub async fn look(data: &Path) -> Result<Found, AppError> {
+    let identity = Identity::load(data)?;
+    let (me, lineage) = (identity.server(), identity.lineage());
+    let expected =
+        Expected { server: me.clone(), lineage: Some(lineage.clone()), raft_id: Some(identity.raft_id()) };
+    let options = StoreOptions { expected: Some(expected), must_exist: true, ..StoreOptions::default() };
+    let registry = registry::left_over(&data.join("registry"), &options).map_err(|error| store(&error))?;
+    let config = registry.state.config().filter(|config| config.servers.contains_key(me));
+    let config = config.ok_or_else(|| {
+        AppError::Failed("this server's registry has no configuration that includes it".to_owned())
+    })?;
+    let answers = who_answers(&identity, &config).await?;
+    let from = lineage.clone();
+    Ok(Found::with(data, identity, from, registry, answers))
+}
+
+impl Found {
+    fn with(
+        data: &Path,
+        identity: Identity,
+        from: Lineage,
+        registry: LeftOver,
+        answers: Vec<String>,
+    ) -> Self {
+        let me = identity.server();
+        let places = disks::places(&registry.state, me);
+        let disks = places.iter().map(|(volume, at)| (volume.clone(), disks::look(volume, at, &from, me)));
+        let disks = disks.collect();
+        let (data, by_backup, has_bound) = (data.to_owned(), false, false);
+        Self { data, identity, from, by_backup, registry, places, disks, answers, has_bound }
+    }
+
+    /// Continues above `bound`, which the operator knows to exceed every epoch and fencing token ever issued.
+    #[must_use]
+    pub fn epochs_above(mut self, bound: Epoch) -> Self {
+        let retired = &mut self.registry.state.retired_epoch;
+        *retired = bound.max(*retired);
+        Self { has_bound: true, ..self }
+    }
+
+    fn check_clock(&self, now: WallTime) -> Result<(), RecoverError> {
+        if !self.has_bound {
+            let highest = self.registry.state.last_epoch(&self.disks);
+            floor::checked(now, highest, self.registry.last).map_err(RecoverError::Clock)?;
+        }
+        Ok(())
+    }
+
+    /// The outcome of a recovery. `by_word` lists the disks for which the operator accepts data loss.
+    ///
+    /// # Errors
+    /// When there is no such disk, or the clock is evidently wrong.
+    pub fn plan(&self, by_word: &BTreeSet<VolumeName>) -> Result<Plan, AppError> {
+        self.check_clock(wall_now())?;
+        let standings = self.registry.state.standings(self.identity.server(), &self.disks);
+        if let Some(unknown) = by_word.iter().find(|volume| !standings.contains_key(*volume)) {
+            let known: Vec<&str> = standings.keys().map(VolumeName::as_str).collect();
+            let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
+            return Err(AppError::Invalid(format!(
+                "there is no mirrored disk {unknown} in this registry; known disks: {known}"
+            )));
+        }
+        let plan = plan::of(&self.registry, &self.identity, standings, by_word, self.answers.clone());
+        Ok(Plan { by_backup: self.by_backup, ..plan })
+    }
+
+    /// Stages the recovery, and returns the remaining work. `off` lists the servers that the operator has
+    /// confirmed as powered off.
+    ///
+    /// # Errors
+    /// When `off` is not exactly the set of abandoned servers, one of them responds, a disk is unusable, or a
+    /// write fails. The old registry then stays in force.
+    pub fn prepare(
+        self,
+        off: &BTreeSet<ServerName>,
+        by_word: BTreeSet<VolumeName>,
+        author: Author,
+    ) -> Result<Order, AppError> {
+        let (me, old) = (self.identity.server().clone(), &self.registry.state);
+        self.may_go_on(off, &by_word)?;
+        let at = wall_now();
+        self.check_clock(at)?;
+        let lineage = self.identity.next_lineage()?;
+        let survivor = Survivor {
+            server: me.clone(),
+            lineage: lineage.clone(),
+            author,
+            at,
+            disks: self.disks.clone(),
+            by_word,
+        };
+        let Anew { state, raft_id, generations } = begin_anew(old, &survivor)?;
+
+        let stage = place::stage(&self.data);
+        if stage.exists() {
+            // Left by an attempt that did not finish staging.
+            fs::remove_dir_all(&stage).map_err(|error| file(&stage, error))?;
+        }
+        fs::create_dir(&stage).map_err(|error| file(&stage, error))?;
+        let addresses = addresses_of(&state, &me);
+        let last = match next_incarnation(&self.data) {
+            // The counter was lost too. Every earlier incarnation has the old cluster ID, so none can be
+            // confused with this one.
+            Err(IdentityError::Missing { .. }) if self.by_backup => Incarnation::default(),
+            counted => counted?,
+        };
+        let identity = self.identity.begin_anew(&stage, lineage.clone(), raft_id, &addresses, last)?;
+        let config = state
+            .config()
+            .ok_or_else(|| AppError::Failed("the registry has lost its configuration".into()))?;
+        let whose = registry::Identity { server: me.clone(), lineage: lineage.clone(), raft_id };
+        let member = Member { server: me.clone(), addresses, port: config.settings.port, generation: 1 };
+        registry::begin_with(&stage.join("registry"), &whose, member, &state)
+            .map_err(|error| store(&error))?;
+        let made = stage.join("registry.made");
+        fs::write(&made, b"").map_err(|error| file(&made, error))?;
+        if let Some(profile) = Profile::of(&state) {
+            SignedProfile::sign(&identity, profile)?.save(&stage)?;
+        }
+        let votes = config.settings.votes.files.clone();
+        let bootstrap = Bootstrap::Found { config, text: None };
+        bootstrap.save(&stage).map_err(|error| file(&stage, error))?;
+
+        let copies = self.places.into_iter().filter(|(volume, _)| state.volumes.contains_key(volume));
+        let disks = copies.map(|(volume, metadata)| {
+            let generation = generations.get(&volume).copied();
+            Disk { volume, metadata, generation }
+        });
+        let order = Order {
+            cluster: identity.cluster().to_owned(),
+            server: me,
+            from: self.from,
+            to: lineage,
+            disks: disks.collect(),
+            votes,
+        };
+        place::ready(&self.data, &order)?;
+        Ok(order)
+    }
+
+    /// The servers that the recovery abandons.
+    #[must_use]
+    pub fn lost(&self) -> BTreeSet<ServerName> {
+        self.registry.state.others(self.identity.server())
+    }
+
+    fn may_go_on(&self, off: &BTreeSet<ServerName>, by_word: &BTreeSet<VolumeName>) -> Result<(), AppError> {
+        let (me, lost) = (self.identity.server(), self.lost());
+        if lost.is_empty() && !self.by_backup {
+            return Err(RecoverError::Alone(me.clone()).into());
+        }
+        if !self.answers.is_empty() {
+            return Err(RecoverError::Answers(self.answers.join(" and ")).into());
+        }
+        for (disk, standing) in self.registry.state.standings(me, &self.disks) {
+            if let (Standing::Unusable { why }, false) = (standing, by_word.contains(&disk)) {
+                return Err(RecoverError::Disk { disk, why }.into());
+            }
+        }
+        if *off != lost {
+            return Err(RecoverError::NotSaid { lost: lost.into_iter().collect() }.into());
+        }
+        Ok(())
+    }
+}
+
+/// Converts a store error, whose text begins with its code.
+fn store(error: &StoreError) -> AppError {
+    if matches!(error, StoreError::InUse { .. }) {
+        return RecoverError::Runs.into();
+    }
+    let (code, text) = (error.code(), error.to_string());
+    AppError::Coded {
+        code: code.to_owned(),
+        message: text.trim_start_matches(code).trim_start_matches(": ").to_owned(),
+        remedy: format!("docs/errors/{code}.md says what to do"),
+        exit: Exit::Failed,
+    }
+}
+
+#[cfg(test)]
+mod tests;

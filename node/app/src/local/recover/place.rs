@@ -1,0 +1,157 @@
+//! The commit phase of a recovery: replaces the old files with the staged ones. Every step is idempotent, so
+//! an interrupted recovery can be repeated.
+
+use std::{
+    fs, io,
+    os::unix::fs::DirBuilderExt as _,
+    path::{Path, PathBuf},
+};
+
+use serde::{Deserialize, Serialize};
+use tasuki_core::ids::{Lineage, ServerName};
+use tasuki_storage::votes::{Examined, Overwrite, Owner, create, examine, retire};
+
+use super::disks::{Disk, take_along};
+use crate::{
+    AppError,
+    local::registry::{LocalRegistry, write_whole},
+    wall_now,
+};
+
+/// The staging directory, in the data directory.
+const STAGE: &str = "recovery";
+/// Written last; this is the commit point.
+const ORDER: &str = "order.json";
+/// The files to replace. The identity comes last, because no node starts without one.
+const PARTS: [&str; 5] = ["registry", "registry.made", "profile.json", "bootstrap.json", "identity"];
+
+/// The remaining work of a staged recovery.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Order {
+    pub cluster: String,
+    /// The surviving server.
+    pub server: ServerName,
+    /// The old cluster ID.
+    pub from: Lineage,
+    /// The new cluster ID.
+    pub to: Lineage,
+    /// The replicas to migrate.
+    pub disks: Vec<Disk>,
+    /// The voting files.
+    pub votes: Vec<PathBuf>,
+}
+
+/// The result of a recovery.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Recovered {
+    pub cluster: String,
+    /// The only member.
+    pub server: ServerName,
+    /// The new cluster ID.
+    pub lineage: Lineage,
+    /// Where the old registry and identity are.
+    pub kept: PathBuf,
+    /// Voting files that could not be recreated, and why.
+    pub votes_missing: Vec<String>,
+}
+
+/// The staging directory.
+#[must_use]
+pub fn stage(data: &Path) -> PathBuf {
+    data.join(STAGE)
+}
+
+/// Whether a recovery was interrupted after its commit point.
+#[must_use]
+pub fn is_unfinished(data: &Path) -> bool {
+    stage(data).join(ORDER).exists()
+}
+
+/// The remaining work of an interrupted recovery.
+///
+/// # Errors
+/// When that cannot be read.
+pub fn unfinished(data: &Path) -> Result<Option<Order>, AppError> {
+    let place = stage(data).join(ORDER);
+    match fs::read(&place) {
+        Ok(bytes) => serde_json::from_slice(&bytes).map(Some).map_err(|error| file(&place, error.into())),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(file(&place, error)),
+    }
+}
+
+/// Commits the staged recovery.
+///
+/// # Errors
+/// When that cannot be written.
+pub fn ready(data: &Path, order: &Order) -> Result<(), AppError> {
+    let place = stage(data).join(ORDER);
+    let json = serde_json::to_vec_pretty(order).map_err(|error| file(&place, error.into()))?;
+    write_whole(&place, &json).map_err(|error| file(&place, error))
+}
+
+/// Moves the staged files into place.
+///
+/// # Errors
+/// When a file or a disk cannot be written. Calling it again resumes the work.
+pub fn finish(data: &Path, order: &Order) -> Result<Recovered, AppError> {
+    for disk in &order.disks {
+        take_along(disk, &order.server, &order.from, &order.to)
+            .map_err(|error| AppError::File(format!("disk {}: {error}", disk.volume)))?;
+    }
+    let votes = order.votes.iter().filter_map(|path| vote(path, order).err());
+    let votes_missing: Vec<String> = votes.collect();
+    let kept = data.join("before-recovery").join(order.from.as_str());
+    let moved = || -> io::Result<()> {
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(&kept)?;
+        for part in PARTS {
+            let (new, now, old) = (stage(data).join(part), data.join(part), kept.join(part));
+            if !new.exists() {
+                continue;
+            }
+            if now.exists() {
+                fs::rename(&now, &old)?;
+                sync(&kept)?;
+            }
+            fs::rename(&new, &now)?;
+            sync(data)?;
+        }
+        Ok(())
+    };
+    moved().map_err(|error| file(data, error))?;
+    let profile =
+        fs::read_to_string(crate::local::profile::profile_file(data)).map_err(|error| file(data, error))?;
+    LocalRegistry::open(data, &order.server, wall_now())?.set_profile(&profile)?;
+    let order_file = stage(data).join(ORDER);
+    fs::remove_file(&order_file).map_err(|error| file(&order_file, error))?;
+    fs::remove_dir_all(stage(data)).map_err(|error| file(&stage(data), error))?;
+    Ok(Recovered {
+        cluster: order.cluster.clone(),
+        server: order.server.clone(),
+        lineage: order.to.clone(),
+        kept,
+        votes_missing,
+    })
+}
+
+/// Recreates a voting file. The old one is retired first, so that a server that still has it open notices.
+fn vote(path: &Path, order: &Order) -> Result<(), String> {
+    let said = |error: tasuki_storage::votes::VoteError| error.to_string();
+    match examine(path).map_err(said)? {
+        Examined::Voting(header) if header.lineage == order.to => return Ok(()),
+        Examined::Voting(header) if header.lineage == order.from && !header.retired => {
+            retire(path, &order.from).map_err(said)?;
+        }
+        _ => {}
+    }
+    let owner = Owner { lineage: order.to.clone(), cluster: order.cluster.clone() };
+    create(path, &owner, wall_now(), Overwrite::Own).map(drop).map_err(said)
+}
+
+fn sync(folder: &Path) -> io::Result<()> {
+    fs::File::open(folder)?.sync_all()
+}
+
+pub(super) fn file(place: &Path, error: io::Error) -> AppError {
+    AppError::File(format!("{}: {error}", place.display()))
+}

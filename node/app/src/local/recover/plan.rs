@@ -1,0 +1,125 @@
+//! The dry run of a recovery.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::Serialize;
+use tasuki_core::{
+    ids::{GroupName, Revision, ServerName, VolumeName},
+    registry::{
+        anew::Standing,
+        mirror::volumes_of,
+        state::{GroupEntry, Target},
+    },
+    time::WallTime,
+};
+use tasuki_identity::Identity;
+use tasuki_storage::registry::LeftOver;
+
+/// The outcome that a recovery would have.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Plan {
+    pub cluster: String,
+    /// The surviving server.
+    pub server: ServerName,
+    /// The registry comes from a backup.
+    pub by_backup: bool,
+    /// The last change that it knows.
+    pub revision: Revision,
+    /// The time of the last registry entry that it has.
+    pub last_entry: WallTime,
+    /// The servers that would be abandoned.
+    pub given_up: Vec<ServerName>,
+    /// The witnesses, which must also join again.
+    pub witnesses: Vec<ServerName>,
+    /// Servers that still respond.
+    pub answer: Vec<String>,
+    pub groups: Vec<GroupPlan>,
+    pub disks: Vec<DiskPlan>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct GroupPlan {
+    pub group: GroupName,
+    #[serde(flatten)]
+    pub outcome: Outcome,
+}
+
+/// The outcome for a group.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(tag = "outcome", rename_all = "snake_case")]
+pub enum Outcome {
+    Starts,
+    /// Its desired state is offline, or it is disabled.
+    StaysOffline,
+    /// It may not run on this server.
+    Elsewhere {
+        /// The servers on which it may run.
+        servers: Vec<ServerName>,
+    },
+    /// One of its disks cannot continue from this server's replica.
+    WaitsForDisk {
+        disk: VolumeName,
+    },
+}
+
+/// The outcome for a mirrored disk.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct DiskPlan {
+    pub disk: VolumeName,
+    /// The state of the local replica.
+    #[serde(flatten)]
+    pub standing: Standing,
+    /// The disk continues from this replica.
+    pub goes_on: bool,
+    /// It does so only because the operator accepts data loss.
+    pub accepted: bool,
+}
+
+pub(super) fn of(
+    found: &LeftOver,
+    identity: &Identity,
+    standings: BTreeMap<VolumeName, Standing>,
+    by_word: &BTreeSet<VolumeName>,
+    answer: Vec<String>,
+) -> Plan {
+    let (state, me) = (&found.state, identity.server());
+    let disks: Vec<DiskPlan> = standings
+        .into_iter()
+        .map(|(disk, standing)| {
+            let is_good = standing == Standing::Good;
+            let accepted = !is_good && by_word.contains(&disk);
+            let is_here = !matches!(standing, Standing::Elsewhere { .. });
+            DiskPlan { disk, standing, goes_on: is_good || accepted && is_here, accepted }
+        })
+        .collect();
+    let groups = state.groups.iter().filter_map(|(group, entry)| {
+        Some(GroupPlan { group: group.clone(), outcome: outcome(entry, me, &disks)? })
+    });
+    let witnesses = state.servers.iter().filter(|(_, entry)| !entry.config.value.role.runs_groups());
+    Plan {
+        cluster: identity.cluster().to_owned(),
+        server: me.clone(),
+        by_backup: false,
+        revision: state.revision,
+        last_entry: found.last,
+        given_up: state.others(me).into_iter().collect(),
+        witnesses: witnesses.map(|(name, _)| name.clone()).collect(),
+        answer,
+        groups: groups.collect(),
+        disks,
+    }
+}
+
+/// `None` for a group that was being removed; it is dropped with the old registry.
+fn outcome(entry: &GroupEntry, me: &ServerName, disks: &[DiskPlan]) -> Option<Outcome> {
+    let config = &entry.config.as_ref()?.value;
+    if entry.target.value == Target::Offline || !config.enabled {
+        return Some(Outcome::StaysOffline);
+    }
+    if !config.servers.is_empty() && !config.servers.contains(me) {
+        return Some(Outcome::Elsewhere { servers: config.servers.clone() });
+    }
+    let mut own = volumes_of(config);
+    let waits = own.find(|volume| disks.iter().any(|disk| disk.disk == *volume && !disk.goes_on));
+    Some(waits.map_or(Outcome::Starts, |disk| Outcome::WaitsForDisk { disk }))
+}

@@ -1,0 +1,260 @@
+//! A witness's directory. It has one subdirectory for each cluster, laid out like a server's data directory.
+//!
+//! ```text
+//! DIR/lock                     held by the witness process
+//! DIR/<cluster>/identity/      the witness's identity in that cluster
+//! DIR/<cluster>/bootstrap.json the configuration at the join, or a later one
+//! DIR/<cluster>/registry/      a voter's store
+//! DIR/<cluster>/tie_break.record
+//! ```
+//!
+//! Names that begin with a dot are being created or removed.
+
+use std::{
+    fs::{self, File, OpenOptions},
+    io,
+    net::SocketAddr,
+    os::unix::fs::{MetadataExt as _, lchown},
+    path::{Path, PathBuf},
+};
+
+use nix::fcntl::{Flock, FlockArg};
+use tasuki_core::{
+    config::{Role, ServerConfig},
+    ids::Lineage,
+};
+use tasuki_identity::{Identity, Token, identity_folder};
+use tasuki_system::layout::make_private;
+
+use super::WitnessError;
+use crate::bootstrap::Bootstrap;
+
+/// The default directory.
+pub const DEFAULT_FOLDER: &str = "/var/lib/tasuki-witness";
+
+/// A witness's directory.
+#[derive(Clone, Debug)]
+pub struct WitnessFolder(PathBuf);
+
+/// The witness's membership in one cluster.
+#[derive(Clone, Debug)]
+pub struct Membership {
+    pub folder: PathBuf,
+    pub identity: Identity,
+    pub bootstrap: Bootstrap,
+}
+
+impl Membership {
+    /// Loads a membership from its directory.
+    ///
+    /// # Errors
+    /// When the directory is corrupt, or other users can read its keys.
+    pub fn load(folder: &Path) -> Result<Self, WitnessError> {
+        let identity = Identity::load(folder)?;
+        let place = Bootstrap::path(folder);
+        let missing = || io::Error::new(io::ErrorKind::NotFound, "there is none; leave and join again");
+        let bootstrap = Bootstrap::load(folder).and_then(|found| found.ok_or_else(missing));
+        let bootstrap = bootstrap.map_err(WitnessError::files(place))?;
+        Ok(Self { folder: folder.to_owned(), identity, bootstrap })
+    }
+
+    /// The witness's entry in the configuration.
+    #[must_use]
+    pub fn config(&self) -> Option<&ServerConfig> {
+        self.bootstrap.config().servers.get(self.identity.server())
+    }
+
+    #[must_use]
+    pub fn role(&self) -> Role {
+        self.config().map_or_else(Role::default, |config| config.role)
+    }
+
+    /// Where it listens.
+    #[must_use]
+    pub fn sockets(&self) -> Vec<SocketAddr> {
+        let Some((config, port)) = self.config().and_then(|config| Some((config, config.role.port()?)))
+        else {
+            return Vec::new();
+        };
+        let mut sockets: Vec<SocketAddr> =
+            config.addresses.values().map(|address| SocketAddr::new(*address, port)).collect();
+        sockets.sort();
+        sockets.dedup();
+        sockets
+    }
+}
+
+impl WitnessFolder {
+    /// The directory need not exist yet.
+    ///
+    /// # Errors
+    /// When it is a server's data directory.
+    pub fn new(place: &Path) -> Result<Self, WitnessError> {
+        if identity_folder(place).exists() {
+            return Err(WitnessError::ServersFolder(place.to_owned()));
+        }
+        Ok(Self(place.to_owned()))
+    }
+
+    #[must_use]
+    pub fn place(&self) -> &Path {
+        &self.0
+    }
+
+    /// The clusters' directories, by name. Empty if the witness's directory does not exist.
+    ///
+    /// # Errors
+    /// When it cannot be read.
+    pub fn clusters(&self) -> Result<Vec<PathBuf>, WitnessError> {
+        let entries = match fs::read_dir(&self.0) {
+            Ok(entries) => entries,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+            Err(error) => return Err(WitnessError::files(&self.0)(error)),
+        };
+        let mut found = Vec::new();
+        for entry in entries {
+            let entry = entry.map_err(WitnessError::files(&self.0))?;
+            let hidden = entry.file_name().as_encoded_bytes().starts_with(b".");
+            if !hidden && identity_folder(&entry.path()).exists() {
+                found.push(entry.path());
+            }
+        }
+        found.sort();
+        Ok(found)
+    }
+
+    /// Refuses a second membership in the cluster that issued a token.
+    ///
+    /// # Errors
+    /// When there is one already.
+    pub fn is_new(&self, token: &Token) -> Result<(), WitnessError> {
+        for folder in self.clusters()? {
+            let Ok(identity) = Identity::load(&folder) else { continue };
+            if token.is_of(&identity.ca_fingerprint()) {
+                return Err(WitnessError::Member {
+                    folder: self.0.clone(),
+                    cluster: identity.cluster().to_owned(),
+                    name: identity.server().to_string(),
+                });
+            }
+        }
+        Ok(())
+    }
+
+    /// A staging directory for a join. It keeps the key of an earlier attempt with the same token.
+    ///
+    /// # Errors
+    /// When it cannot be created.
+    pub fn begin(&self, token: &Token) -> Result<PathBuf, WitnessError> {
+        let place = self.0.join(format!(".joining-{}", token.id));
+        if Identity::load(&place).is_ok() {
+            // An earlier attempt was admitted but not completed: start again with a new identity (R23).
+            fs::remove_dir_all(&place).map_err(WitnessError::files(&place))?;
+        }
+        let made = make_private(&self.0).and_then(|()| make_private(&place));
+        made.map_err(WitnessError::files(&place))?;
+        Ok(place)
+    }
+
+    /// Completes a membership, and gives it to the owner of the witness's directory: root runs the join, but
+    /// the service may run as another user.
+    ///
+    /// # Errors
+    /// When the directory's owner or name cannot be changed.
+    pub fn finish(&self, begun: &Path, cluster: &str, lineage: &Lineage) -> Result<PathBuf, WitnessError> {
+        let short = self.0.join(cluster);
+        // Another cluster may have the same name.
+        let place = if short.exists() { self.0.join(format!("{cluster}-{lineage}")) } else { short };
+        let done = fs::metadata(&self.0)
+            .and_then(|owner| give(begun, owner.uid(), owner.gid()))
+            .and_then(|()| fs::rename(begun, &place))
+            .and_then(|()| File::open(&self.0)?.sync_all());
+        done.map_err(WitnessError::files(&place))?;
+        Ok(place)
+    }
+
+    /// Finds a cluster's directory by the cluster's name or its own.
+    ///
+    /// # Errors
+    /// When there is none.
+    pub fn find(&self, cluster: &str) -> Result<PathBuf, WitnessError> {
+        let named = |folder: &PathBuf| {
+            folder.file_name().is_some_and(|name| name == cluster)
+                || Identity::load(folder).is_ok_and(|identity| identity.cluster() == cluster)
+        };
+        let missing = || WitnessError::NoCluster { folder: self.0.clone(), cluster: cluster.to_owned() };
+        self.clusters()?.into_iter().find(named).ok_or_else(missing)
+    }
+
+    /// Deletes a membership and its files. A running witness process stops serving it automatically.
+    ///
+    /// # Errors
+    /// When it cannot be removed.
+    pub fn remove(&self, folder: &Path) -> Result<(), WitnessError> {
+        let name = folder.file_name().unwrap_or_default().to_string_lossy().into_owned();
+        let away = self.0.join(format!(".left-{name}-{}", std::process::id()));
+        let removed = fs::rename(folder, &away)
+            .and_then(|()| File::open(&self.0)?.sync_all())
+            .and_then(|()| fs::remove_dir_all(&away));
+        removed.map_err(WitnessError::files(folder))
+    }
+
+    /// Locks the directory against other processes until the result is dropped.
+    ///
+    /// # Errors
+    /// When another process holds the lock, or the directory cannot be written.
+    pub fn lock(&self) -> Result<Flock<File>, WitnessError> {
+        let place = self.0.join("lock");
+        let opened = make_private(&self.0)
+            .and_then(|()| OpenOptions::new().write(true).create(true).truncate(false).open(&place));
+        let file = opened.map_err(WitnessError::files(&place))?;
+        Flock::lock(file, FlockArg::LockExclusiveNonblock).map_err(|(_, errno)| match errno {
+            nix::errno::Errno::EWOULDBLOCK => WitnessError::Running(self.0.clone()),
+            other => WitnessError::files(place)(other.into()),
+        })
+    }
+
+    /// Whether a process serves it now.
+    #[must_use]
+    pub fn is_served(&self) -> bool {
+        self.0.exists() && matches!(self.lock(), Err(WitnessError::Running(_)))
+    }
+}
+
+/// Changes ownership recursively, skipping files that already have it.
+fn give(place: &Path, uid: u32, gid: u32) -> io::Result<()> {
+    let now = fs::symlink_metadata(place)?;
+    if now.is_dir() {
+        for entry in fs::read_dir(place)? {
+            give(&entry?.path(), uid, gid)?;
+        }
+    }
+    if (now.uid(), now.gid()) == (uid, gid) { Ok(()) } else { lchown(place, Some(uid), Some(gid)) }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    const NOBODY: u32 = 65_534;
+
+    #[test]
+    fn what_root_has_joined_belongs_to_whom_the_witness_runs_as() {
+        let folder = tempfile::tempdir().unwrap();
+        if lchown(folder.path(), Some(NOBODY), Some(NOBODY)).is_err() {
+            println!("skipped, because only root can give a folder away");
+            return;
+        }
+        let witness = WitnessFolder::new(folder.path()).unwrap();
+        let begun = folder.path().join(".joining-t");
+        fs::create_dir_all(begun.join("identity")).unwrap();
+        fs::write(begun.join("identity/server.key"), "secret").unwrap();
+        let place = witness.finish(&begun, "demo", &Lineage::new("l1")).unwrap();
+        for path in [place.clone(), place.join("identity"), place.join("identity/server.key")] {
+            let owner = fs::metadata(&path).unwrap();
+            assert_eq!((owner.uid(), owner.gid()), (NOBODY, NOBODY), "{}", path.display());
+        }
+        assert!(!begun.exists());
+    }
+}

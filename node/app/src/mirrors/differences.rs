@@ -1,0 +1,153 @@
+//! Lists the extents, and if possible the files, that differ between the replicas of a disk. After a split
+//! brain, this helps an operator choose which side to discard.
+
+use std::path::{Path, PathBuf};
+
+use async_trait::async_trait;
+use serde::{Deserialize, Serialize};
+use tasuki_core::{
+    ids::{ServerName, VolumeName},
+    registry::State,
+};
+
+use super::{disks, failed, place_of};
+use crate::{App, AppError, Caller, Role};
+
+/// The maximum number of extents listed.
+const PLACES: usize = 1000;
+
+/// Data that one replica has and another may lack.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Difference {
+    /// The server that has the data.
+    pub server: ServerName,
+    /// The server that lacks it; `None` if `server` could not be queried.
+    pub lacks: Option<ServerName>,
+    pub bytes: u64,
+    /// The first thousand extents: offsets and lengths in bytes.
+    pub places: Vec<(u64, u64)>,
+    /// The total number of extents.
+    pub places_in_all: u64,
+    /// The file system type, if files were searched for.
+    pub filesystem: String,
+    /// The files with data in those extents, by path in the file system.
+    pub files: Vec<String>,
+    pub note: String,
+}
+
+impl Difference {
+    /// The entry for a server that did not respond.
+    #[must_use]
+    pub fn unknown(server: ServerName, note: String) -> Self {
+        let (places, files, filesystem) = (Vec::new(), Vec::new(), String::new());
+        Self { server, lacks: None, bytes: 0, places, places_in_all: 0, filesystem, files, note }
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct FilesFound {
+    /// Sorted paths in the file system.
+    pub files: Vec<String>,
+    /// What was skipped, or why nothing was found.
+    pub note: String,
+}
+
+/// A search for the files that occupy some extents.
+#[derive(Clone, Debug)]
+pub struct Look {
+    /// The data area.
+    pub data: PathBuf,
+    /// The name of its file system.
+    pub filesystem: String,
+    /// The mount point, if mounted. Cached writes are flushed first.
+    pub mounted: Option<PathBuf>,
+    /// Offsets and lengths in bytes.
+    pub places: Vec<(u64, u64)>,
+}
+
+/// Maps extents of a disk to files.
+#[async_trait]
+pub trait FileFinder: Send + Sync + 'static {
+    /// Only reads the disk. `scratch` is a directory for temporary files.
+    async fn find(&self, look: Look, scratch: &Path) -> FilesFound;
+}
+
+impl App {
+    /// The data that each replica has and another may lack; with `here`, only this server's.
+    ///
+    /// # Errors
+    /// Not allowed, no such disk, or the local replica is not open.
+    pub async fn mirror_differences(
+        &self,
+        by: &Caller,
+        volume: &VolumeName,
+        here: bool,
+    ) -> Result<Vec<Difference>, AppError> {
+        by.must_be(Role::Operator)?;
+        let state = self.applied();
+        let (_, group) = super::disk_of(&state, volume)?;
+        if here {
+            return self.differences_here(&state, volume).await;
+        }
+        let asked = group.servers.iter().map(|server| {
+            let state = state.clone();
+            async move {
+                let said = if *server == self.node.status().server {
+                    self.differences_here(&state, volume).await
+                } else {
+                    let (addresses, port) = place_of(&state, server);
+                    self.fleet.mirror_differences_there(server, &addresses, port, by, volume).await
+                };
+                said.unwrap_or_else(|error| {
+                    vec![Difference::unknown(server.clone(), format!("it could not be queried: {error}"))]
+                })
+            }
+        });
+        Ok(futures::future::join_all(asked).await.into_iter().flatten().collect())
+    }
+
+    async fn differences_here(
+        &self,
+        state: &State,
+        volume: &VolumeName,
+    ) -> Result<Vec<Difference>, AppError> {
+        let me = self.node.status().server;
+        let found = disks(state).find(|(name, ..)| name == volume);
+        let (Some(mirrors), Some((.., disk))) = (&self.mirrors, found) else { return Ok(Vec::new()) };
+        let is_open = mirrors.list().iter().any(|copy| {
+            copy.volume == *volume && copy.path.as_ref().is_some_and(|path| path.device.is_some())
+        });
+        let mut all = Vec::new();
+        for (peer, places) in mirrors.lacks(volume).map_err(failed)? {
+            if places.is_empty() {
+                continue;
+            }
+            let found = match (&disk.mount, &self.files) {
+                (Some(mount), Some(files)) => {
+                    let look = Look {
+                        data: disk.areas(&me).data,
+                        filesystem: disk.filesystem.clone(),
+                        mounted: is_open.then(|| mount.clone()),
+                        places: places.clone(),
+                    };
+                    files.find(look, &self.scripts.join("saved")).await
+                }
+                _ => FilesFound {
+                    note: "it is used without a file system".to_owned(),
+                    ..FilesFound::default()
+                },
+            };
+            all.push(Difference {
+                server: me.clone(),
+                lacks: Some(peer),
+                bytes: places.iter().map(|(_, length)| length).sum(),
+                places_in_all: places.len() as u64,
+                places: places.into_iter().take(PLACES).collect(),
+                filesystem: disk.mount.as_ref().map(|_| disk.filesystem.clone()).unwrap_or_default(),
+                files: found.files,
+                note: found.note,
+            });
+        }
+        Ok(all)
+    }
+}

@@ -1,0 +1,284 @@
+//! Operators' requests for mirrored disks: rebuild, verify, resize, create and force.
+
+use serde::{Deserialize, Serialize};
+use tasuki_actors::ohas::mirrors::MirrorError;
+use tasuki_core::{
+    config::GroupConfig,
+    ids::{GroupName, Revision, ServerName, VolumeName},
+    mirror::{DiskState, state::Wish},
+    registry::{Command, Key, State, mirror::VolumeCommand},
+};
+
+use super::{CopyHere, coded, disk_of, failed, place_of};
+use crate::{App, AppError, Caller, Role, config::Push, error::Exit};
+
+/// The phrase that confirms possible data loss.
+pub const CONFIRM: &str = "may lose data";
+
+/// A request to the data path.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Order {
+    /// Brings replicas up to date.
+    Rebuild {
+        /// Only this server's.
+        server: Option<ServerName>,
+        /// Copy everything, not only the differences.
+        full: bool,
+        /// Also overwrite data that only that replica has.
+        discard: bool,
+    },
+    /// Compares the replicas.
+    Verify {
+        /// Only with this server's.
+        server: Option<ServerName>,
+        /// Resync the differences.
+        repair: bool,
+    },
+    /// Cancels a running rebuild or verification.
+    Stop,
+    /// Pauses a resync.
+    Pause,
+    /// Resumes a resync.
+    Resume,
+    /// Grows the volume to the size that the data areas allow.
+    Resize,
+    /// Puts a replica back in use after its failed disk was repaired. Goes to the replica's server, not to
+    /// the primary.
+    Mend,
+}
+
+/// The result of a request.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OrderDone {
+    /// The server that carries it out.
+    pub server: ServerName,
+    /// The affected replicas.
+    pub copies: Vec<ServerName>,
+    /// The new size in bytes, after a resize only.
+    pub size: u64,
+}
+
+impl App {
+    /// Forwards a request to the primary; with `here`, fails unless that is this server.
+    ///
+    /// # Errors
+    /// Not allowed, no such disk, it is not open, or the server's refusal.
+    pub async fn mirror_order(
+        &self,
+        by: &Caller,
+        volume: &VolumeName,
+        order: Order,
+        here: bool,
+    ) -> Result<OrderDone, AppError> {
+        by.must_be(Role::Operator)?;
+        let state = self.applied();
+        let (group_name, group) = disk_of(&state, volume)?;
+        if order == Order::Mend {
+            return self.mend_here(volume).await;
+        }
+        let facts = state.volumes.get(volume).map(|item| &item.value).filter(|facts| state.is_open(facts));
+        let owner = facts.and_then(|facts| facts.owner.clone());
+        let owner = owner.ok_or_else(|| not_open(volume, &group_name))?;
+        if owner == self.node.status().server {
+            return self.order_here(by, &state, volume, &group, order, owner).await;
+        }
+        if here {
+            let remedy = "`tasuki mirror status` shows which server has it open now; try again";
+            return Err(cannot(
+                format!("{owner} has {volume} open, but the request was forwarded to a different server"),
+                remedy,
+            ));
+        }
+        let (addresses, port) = place_of(&state, &owner);
+        self.fleet.mirror_order_there(&owner, &addresses, port, by, volume, &order).await
+    }
+
+    async fn mend_here(&self, volume: &VolumeName) -> Result<OrderDone, AppError> {
+        let server = self.node.status().server;
+        let Some(mirrors) = &self.mirrors else {
+            let why = format!("{server} has no replica of {volume}");
+            return Err(cannot(why, "`tasuki mirror status` shows the servers that have one"));
+        };
+        mirrors.mend(volume).await.map_err(failed)?;
+        Ok(OrderDone { copies: vec![server.clone()], server, size: 0 })
+    }
+
+    /// Puts a replica with a failed disk back in use before its full resync.
+    async fn mend_failed(
+        &self,
+        by: &Caller,
+        state: &State,
+        volume: &VolumeName,
+        copy: &ServerName,
+    ) -> Result<(), AppError> {
+        let said = self.copies_of(by, state, copy).await.unwrap_or_default();
+        let is_failed = |here: &CopyHere| here.volume == *volume && here.disk == DiskState::Failed;
+        if said.iter().any(is_failed) {
+            let (addresses, port) = place_of(state, copy);
+            self.fleet.mirror_order_there(copy, &addresses, port, by, volume, &Order::Mend).await?;
+        }
+        Ok(())
+    }
+
+    async fn order_here(
+        &self,
+        by: &Caller,
+        state: &State,
+        volume: &VolumeName,
+        group: &GroupConfig,
+        order: Order,
+        me: ServerName,
+    ) -> Result<OrderDone, AppError> {
+        let mirrors = self.mirrors.as_ref().ok_or_else(|| {
+            cannot(
+                format!("this server has no replica of {volume}"),
+                "`tasuki mirror status` shows the servers that have one",
+            )
+        })?;
+        let good = state.volumes.get(volume).map(|item| item.value.good.clone()).unwrap_or_default();
+        let peers = || group.servers.iter().filter(|server| **server != me);
+        let chosen = |only: Option<&ServerName>| -> Result<Vec<ServerName>, AppError> {
+            match only {
+                Some(server) if peers().any(|peer| peer == server) => Ok(vec![server.clone()]),
+                Some(server) => Err(cannot(
+                    format!("{server} has no secondary replica of {volume}"),
+                    "`tasuki mirror status` shows the servers with replicas",
+                )),
+                None => Ok(peers().cloned().collect()),
+            }
+        };
+        let mut done = OrderDone { server: me.clone(), copies: Vec::new(), size: 0 };
+        match order {
+            Order::Rebuild { server, full, discard } => {
+                let failed_here = mirrors.list().into_iter().any(|own| {
+                    own.volume == *volume
+                        && own.disk == DiskState::Failed
+                        && server.as_ref().is_none_or(|it| *it == me)
+                });
+                if failed_here {
+                    return Err(failed(MirrorError::OpenHere(volume.clone())));
+                }
+                let mut copies = chosen(server.as_ref())?;
+                copies.retain(|copy| full || discard || !good.contains(copy));
+                if let Some(copy) = copies.iter().find(|copy| !discard && mirrors.is_apart(volume, copy)) {
+                    return Err(coded(
+                        "TSK-1805",
+                        format!(
+                            "split brain: the replicas of {volume} here and on {copy} each have data that the other lacks"
+                        ),
+                        &format!(
+                            "`tasuki mirror differences {volume}` lists the differences; --discard {copy} then overwrites the data that only {copy} has, after saving it there"
+                        ),
+                        Exit::Refused,
+                    ));
+                }
+                if copies.is_empty() {
+                    return Err(alike(volume));
+                }
+                for peer in &copies {
+                    self.mend_failed(by, state, volume, peer).await?;
+                    let wish = Wish::Rebuild { peer: peer.clone(), full, discard };
+                    mirrors.wish(volume, wish).map_err(failed)?;
+                }
+                done.copies = copies;
+            }
+            Order::Verify { server, repair } => {
+                let mut copies = chosen(server.as_ref())?;
+                copies.retain(|copy| good.contains(copy));
+                let Some(peer) = copies.first().cloned() else {
+                    let why =
+                        format!("no other replica of {volume} is up to date: there is nothing to compare");
+                    return Err(cannot(why, "wait for the resync to finish, or see `tasuki mirror rebuild`"));
+                };
+                mirrors.verify(volume, &peer, repair).map_err(failed)?;
+                done.copies = vec![peer];
+            }
+            Order::Stop => mirrors.stop(volume).map_err(failed)?,
+            Order::Pause => mirrors.wish(volume, Wish::Pause).map_err(failed)?,
+            Order::Resume => mirrors.wish(volume, Wish::Resume).map_err(failed)?,
+            Order::Resize => done.size = mirrors.resize(volume).await.map_err(failed)?,
+            Order::Mend => return self.mend_here(volume).await,
+        }
+        Ok(done)
+    }
+
+    /// Adds a mirrored disk to a group.
+    ///
+    /// # Errors
+    /// Not allowed, invalid values, a server's refusal, no quorum.
+    pub async fn mirror_create(
+        &self,
+        by: &Caller,
+        volume: &VolumeName,
+        group: &GroupName,
+        keys: Vec<(String, String)>,
+        dry_run: bool,
+    ) -> Result<Push, AppError> {
+        let mut all = vec![("type".to_owned(), "mirror_disk".to_owned())];
+        all.extend(keys);
+        let there = |_: &State| Ok(());
+        self.edit(by, dry_run, there, |config| {
+            tasuki_config::edit_member_add(config, group.as_str(), volume.as_str(), &all, "mirror create")
+        })
+        .await
+    }
+
+    /// Declares a replica up to date, whatever the others contain. The history records the operator's
+    /// decision.
+    ///
+    /// # Errors
+    /// Not allowed, not confirmed, no such disk or replica, the volume is open, no quorum.
+    pub async fn mirror_force(
+        &self,
+        by: &Caller,
+        volume: &VolumeName,
+        server: &ServerName,
+        confirm: &str,
+    ) -> Result<Revision, AppError> {
+        by.must_be(Role::Admin)?;
+        let state = self.node.read().await?;
+        let (_, group) = disk_of(&state, volume)?;
+        if !group.servers.contains(server) {
+            let remedy = "`tasuki mirror status` shows the servers with replicas";
+            return Err(cannot(format!("{server} has no replica of {volume}"), remedy));
+        }
+        if confirm != CONFIRM {
+            return Err(coded(
+                "TSK-1816",
+                format!("continuing from the replica on {server} may lose acknowledged writes"),
+                &format!("to proceed, add --confirm \"{CONFIRM}\""),
+                Exit::Refused,
+            ));
+        }
+        let key = Key::Volume(volume.clone());
+        let read = vec![(key.clone(), state.revision_of(&key))];
+        let command = Command::Volume {
+            volume: volume.clone(),
+            command: VolumeCommand::Force { server: server.clone() },
+        };
+        Ok(self.propose_on(by, command, read).await?.revision)
+    }
+}
+
+fn cannot(message: String, remedy: &str) -> AppError {
+    coded("TSK-1818", message, remedy, Exit::Refused)
+}
+
+/// The error for a volume without a primary.
+pub fn not_open(volume: &VolumeName, group: &GroupName) -> AppError {
+    cannot(
+        format!("no server has {volume} open"),
+        &format!("start its group first: `tasuki group start {group}`"),
+    )
+}
+
+/// The error for a rebuild of replicas that are in sync.
+pub fn alike(volume: &VolumeName) -> AppError {
+    coded(
+        "TSK-1817",
+        format!("the replicas of {volume} do not differ"),
+        "nothing needs to be done; --full copies everything anyway",
+        Exit::Refused,
+    )
+}

@@ -1,0 +1,430 @@
+//! The traits through which the service layer reaches the rest of the program. Tests replace them with
+//! in-memory fakes.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    net::IpAddr,
+    path::PathBuf,
+    sync::Arc,
+    time::Duration,
+};
+
+use async_trait::async_trait;
+use futures::stream::BoxStream;
+use tasuki_actors::{
+    FileView,
+    handle::{Accepted, ConfineError, Event, JobProcess, NodeHandle, NodeStatus, RegistryError, Stay},
+    supervise::TreeNode,
+};
+use tasuki_core::{
+    config::{GroupConfig, Outlet},
+    ids::{
+        FenceName, GroupName, Incarnation, RaftId, ResourceName, Revision, ServerName, TypeName, VolumeName,
+    },
+    membership::view::View,
+    reason::Reason,
+    registry::{
+        Author, Command, Key, State,
+        alerts::Alert,
+        claims::{ClaimId, Place},
+    },
+    time::WallTime,
+};
+use tasuki_identity::{Identity, Token, Welcome};
+use tokio::sync::{broadcast, watch};
+
+use super::{
+    caller::Caller,
+    clocks::Seen,
+    collected::{Found, Piece, Wanted},
+    error::AppError,
+    mirrors::{CopyHere, Difference, Order, OrderDone},
+    resources::log::{Asked, Printed},
+    types::AttributeView,
+    votes::VoteView,
+};
+
+/// This node's actor tree. Outside tests, always a [`NodeHandle`].
+#[async_trait]
+pub trait Node: Send + Sync + 'static {
+    /// Follows the registry as this server applies it.
+    fn watch(&self) -> watch::Receiver<Arc<State>>;
+    /// A quorum read of the registry.
+    async fn read(&self) -> Result<Arc<State>, RegistryError>;
+    /// Proposes a command.
+    async fn propose(
+        &self,
+        author: Author,
+        command: Command,
+        reason: Option<Reason>,
+        read: Vec<(Key, Revision)>,
+    ) -> Result<Accepted, RegistryError>;
+    /// Requests a lock or joins a crew. `near`: the program is on this server.
+    async fn claim(
+        &self,
+        _by: Author,
+        place: Place,
+        _says: String,
+        _near: bool,
+    ) -> Result<Stay, RegistryError> {
+        Err(RegistryError::NoQuorum(format!("{place} cannot be reached from here")))
+    }
+    /// Releases a claim.
+    async fn give_back(&self, _by: Author, _id: ClaimId) -> Result<Accepted, RegistryError> {
+        Err(RegistryError::NoQuorum("this node keeps no claims".to_owned()))
+    }
+    /// Ties a job to a held lock; returns whether the guard kills it at lease expiry.
+    async fn confine(
+        &self,
+        _by: Author,
+        _id: ClaimId,
+        _job: Option<JobProcess>,
+    ) -> Result<bool, ConfineError> {
+        Err(RegistryError::NoQuorum("this node keeps no claims".to_owned()).into())
+    }
+    /// The remaining validity of a lock.
+    fn renew(&self, _id: ClaimId) -> Result<Duration, RegistryError> {
+        Err(RegistryError::NoQuorum("this node keeps no claims".to_owned()))
+    }
+    /// This server's view of its peers.
+    fn view(&self) -> Arc<View>;
+    fn status(&self) -> NodeStatus;
+    /// Subscribes to events.
+    fn events(&self) -> broadcast::Receiver<Event>;
+    /// The live supervision tree as indented text.
+    async fn tree(&self) -> String;
+    /// The supervision tree, with each actor's statistics.
+    async fn live_tree(&self) -> Option<TreeNode> {
+        None
+    }
+    /// The directory of this server's decision journal; `None` if it keeps none.
+    fn journal(&self) -> Option<PathBuf> {
+        None
+    }
+    /// Tests from this server whether a fencing device responds.
+    async fn test_fence(&self, device: &FenceName) -> Result<(), String> {
+        Err(format!("{device} cannot be reached from here"))
+    }
+    /// The voting files as the synchronisation service finds them.
+    fn voting_files(&self) -> Vec<FileView> {
+        Vec::new()
+    }
+    /// Alerts that are not replicated yet.
+    fn own_alerts(&self) -> Vec<Alert> {
+        Vec::new()
+    }
+    /// Tests every notification channel from this server.
+    async fn try_notices(&self) -> Vec<(Outlet, Result<String, String>)> {
+        Vec::new()
+    }
+    /// This server's copy of the profile, signed; `None` when it has none.
+    fn profile(&self) -> Option<String> {
+        None
+    }
+}
+
+#[async_trait]
+impl Node for NodeHandle {
+    fn watch(&self) -> watch::Receiver<Arc<State>> {
+        NodeHandle::watch(self)
+    }
+
+    async fn read(&self) -> Result<Arc<State>, RegistryError> {
+        NodeHandle::read(self).await
+    }
+
+    async fn propose(
+        &self,
+        author: Author,
+        command: Command,
+        reason: Option<Reason>,
+        read: Vec<(Key, Revision)>,
+    ) -> Result<Accepted, RegistryError> {
+        NodeHandle::propose(self, author, command, reason, read).await
+    }
+
+    async fn claim(&self, by: Author, place: Place, says: String, near: bool) -> Result<Stay, RegistryError> {
+        NodeHandle::claim(self, by, place, says, near).await
+    }
+
+    async fn give_back(&self, by: Author, id: ClaimId) -> Result<Accepted, RegistryError> {
+        NodeHandle::give_back(self, by, id).await
+    }
+
+    async fn confine(&self, by: Author, id: ClaimId, job: Option<JobProcess>) -> Result<bool, ConfineError> {
+        NodeHandle::confine(self, by, id, job).await
+    }
+
+    fn renew(&self, id: ClaimId) -> Result<Duration, RegistryError> {
+        NodeHandle::renew(self, id)
+    }
+
+    fn view(&self) -> Arc<View> {
+        NodeHandle::view(self)
+    }
+
+    fn status(&self) -> NodeStatus {
+        NodeHandle::status(self)
+    }
+
+    fn events(&self) -> broadcast::Receiver<Event> {
+        NodeHandle::events(self)
+    }
+
+    async fn tree(&self) -> String {
+        NodeHandle::tree(self).await
+    }
+
+    async fn live_tree(&self) -> Option<TreeNode> {
+        NodeHandle::live_tree(self).await
+    }
+
+    fn journal(&self) -> Option<PathBuf> {
+        self.context().options.journal.clone()
+    }
+
+    async fn test_fence(&self, device: &FenceName) -> Result<(), String> {
+        NodeHandle::test_fence(self, device).await
+    }
+
+    fn voting_files(&self) -> Vec<FileView> {
+        NodeHandle::voting_files(self)
+    }
+
+    fn own_alerts(&self) -> Vec<Alert> {
+        NodeHandle::own_alerts(self)
+    }
+
+    async fn try_notices(&self) -> Vec<(Outlet, Result<String, String>)> {
+        NodeHandle::try_notices(self).await
+    }
+
+    fn profile(&self) -> Option<String> {
+        self.context().ports.profile.kept()
+    }
+}
+
+/// One server's validation of a configuration.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LocalCheck {
+    /// The revision that it has applied.
+    pub revision: Revision,
+    /// The problems found, one sentence each.
+    pub problems: Vec<String>,
+}
+
+/// The requirements that a configuration adds on one server.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Brought {
+    /// Resources that are new or changed, in their groups.
+    pub groups: BTreeMap<GroupName, GroupConfig>,
+    /// The server's new addresses.
+    pub addresses: Vec<IpAddr>,
+    /// Serial lines and disks that carry heartbeats.
+    pub lines: Vec<PathBuf>,
+}
+
+/// Checks and queries this server's resource agents.
+#[async_trait]
+pub trait ResourceCheck: Send + Sync + 'static {
+    /// Why resources of these groups could not run on this server: one sentence each, with a remedy.
+    async fn unfit(&self, groups: &BTreeMap<GroupName, GroupConfig>) -> Vec<String>;
+    /// The new requirements that this server does not meet: one sentence each, with a remedy.
+    async fn lacks(&self, brought: Brought) -> Vec<String>;
+    /// The description and parameters of a type's agent, or why there is no agent.
+    async fn describe(&self, name: &TypeName) -> Result<(String, Vec<AttributeView>), String>;
+    /// The last lines of a resource's output on this server, oldest first: at most `most`, none before
+    /// `since`.
+    async fn printed(
+        &self,
+        unit: &GroupName,
+        resource: &ResourceName,
+        most: usize,
+        since: WallTime,
+    ) -> Result<Vec<(WallTime, String)>, String>;
+    /// Whether a type's agent can reload these parameters without a restart.
+    async fn takes(&self, name: &TypeName, parameters: &BTreeSet<String>) -> bool;
+}
+
+/// Information about this server's operating system.
+pub trait Machine: Send + Sync + 'static {
+    /// System logs from `since` on, and diagnostic reports, file by file.
+    fn logs(&self, since: WallTime) -> BoxStream<'static, Found>;
+    /// The time service, if there is one.
+    fn clock_keeper(&self) -> Option<String>;
+}
+
+/// This server's adjustable wall clock.
+pub trait WallClock: Send + Sync + 'static {
+    /// Slews the clock by this many microseconds; it never runs backwards. Replaces any slew in progress, and
+    /// zero cancels it.
+    ///
+    /// # Errors
+    /// When this process lacks the privilege.
+    fn lead(&self, by_us: i64) -> io::Result<()>;
+}
+
+/// Calls to the service layers of other servers.
+#[async_trait]
+pub trait Fleet: Send + Sync + 'static {
+    /// Validates `text` on a server, which replies once it has applied `wait_for` or timed out.
+    ///
+    /// # Errors
+    /// When the server is unreachable.
+    async fn check_there(
+        &self,
+        server: &ServerName,
+        addresses: &[IpAddr],
+        port: u16,
+        text: &str,
+        wait_for: Revision,
+    ) -> Result<LocalCheck, String>;
+
+    /// Inspects voting files at these paths on a server.
+    ///
+    /// # Errors
+    /// When the server is unreachable.
+    async fn votes_there(
+        &self,
+        _server: &ServerName,
+        _addresses: &[IpAddr],
+        _port: u16,
+        _paths: &[PathBuf],
+    ) -> Result<Vec<VoteView>, String> {
+        Err("cannot be queried".to_owned())
+    }
+
+    /// Fetches the status of a server's replicas.
+    ///
+    /// # Errors
+    /// When the server is unreachable.
+    async fn mirrors_there(
+        &self,
+        _server: &ServerName,
+        _addresses: &[IpAddr],
+        _port: u16,
+    ) -> Result<Vec<CopyHere>, String> {
+        Err("cannot be queried".to_owned())
+    }
+
+    /// Fetches, for this caller, the data that a server's replica has and others lack.
+    ///
+    /// # Errors
+    /// When the server is unreachable or returns an error.
+    async fn mirror_differences_there(
+        &self,
+        server: &ServerName,
+        _addresses: &[IpAddr],
+        _port: u16,
+        _by: &Caller,
+        _volume: &VolumeName,
+    ) -> Result<Vec<Difference>, AppError> {
+        Err(AppError::Unreachable(format!("{server} cannot be queried")))
+    }
+
+    /// Fetches, for this caller, a resource's output on a server.
+    ///
+    /// # Errors
+    /// When the server is unreachable or returns an error.
+    async fn printed_there(
+        &self,
+        server: &ServerName,
+        _addresses: &[IpAddr],
+        _port: u16,
+        _by: &Caller,
+        _asked: Asked,
+    ) -> Result<Printed, AppError> {
+        Err(AppError::Unreachable(format!("{server} cannot be queried")))
+    }
+
+    /// Compares a server's clock with the one here.
+    ///
+    /// # Errors
+    /// When the server is unreachable.
+    async fn clock_there(
+        &self,
+        _server: &ServerName,
+        _addresses: &[IpAddr],
+        _port: u16,
+    ) -> Result<Seen, String> {
+        Err("cannot be queried".to_owned())
+    }
+
+    /// Fetches, for this caller, a server's logs and reports.
+    ///
+    /// # Errors
+    /// When the server is unreachable or returns an error.
+    async fn logs_there(
+        &self,
+        server: &ServerName,
+        _addresses: &[IpAddr],
+        _port: u16,
+        _by: &Caller,
+        _wanted: Wanted,
+    ) -> Result<BoxStream<'static, Result<Piece, AppError>>, AppError> {
+        Err(AppError::Unreachable(format!("{server} cannot be queried")))
+    }
+
+    /// Forwards this caller's mirror request to a server.
+    ///
+    /// # Errors
+    /// When the server is unreachable or returns an error.
+    async fn mirror_order_there(
+        &self,
+        server: &ServerName,
+        _addresses: &[IpAddr],
+        _port: u16,
+        _by: &Caller,
+        _volume: &VolumeName,
+        _order: &Order,
+    ) -> Result<OrderDone, AppError> {
+        Err(AppError::Unreachable(format!("{server} cannot be queried")))
+    }
+}
+
+/// The cluster's certificate authority, as needed for joins. Outside tests, always an [`Identity`].
+pub trait Authority: Send + Sync + 'static {
+    /// Generates a token without storing it.
+    ///
+    /// # Errors
+    /// When the random number generator fails.
+    fn new_token(&self) -> Result<Token, AppError>;
+    /// The underlying keys, if any.
+    fn identity(&self) -> Option<&Identity> {
+        None
+    }
+    /// Issues a certificate for a new member's key, and returns it with the keys that all servers share.
+    ///
+    /// # Errors
+    /// When the name or the key is not valid for a certificate.
+    fn issue(
+        &self,
+        server: &ServerName,
+        raft_id: RaftId,
+        addresses: &[IpAddr],
+        public_key: &[u8],
+        last: Incarnation,
+    ) -> Result<Welcome, AppError>;
+}
+
+impl Authority for Identity {
+    fn new_token(&self) -> Result<Token, AppError> {
+        Ok(Identity::new_token(self)?)
+    }
+
+    fn identity(&self) -> Option<&Identity> {
+        Some(self)
+    }
+
+    fn issue(
+        &self,
+        server: &ServerName,
+        raft_id: RaftId,
+        addresses: &[IpAddr],
+        public_key: &[u8],
+        last: Incarnation,
+    ) -> Result<Welcome, AppError> {
+        Ok(self.issue_server(server, raft_id, addresses, public_key, last)?)
+    }
+}

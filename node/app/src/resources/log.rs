@@ -1,0 +1,180 @@
+//! Collects a resource's output from the servers that ran it.
+
+use futures::future::join_all;
+use serde::{Deserialize, Serialize};
+use tasuki_core::{
+    ids::{GroupName, ResourceName, ServerName},
+    registry::State,
+    time::WallTime,
+    types::SYSTEMD,
+};
+
+use super::{no_such_resource, view};
+use crate::{App, AppError, Caller, Kind, Role, joins::addresses_of, secrets::Secrets, wall_now};
+
+/// The default number of lines.
+pub const LINES_SHOWN: usize = 100;
+/// Keeps a reply within the gRPC message size limit.
+const MOST_BYTES: usize = 2 << 20;
+
+/// A resource's output, oldest first.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Printed {
+    pub lines: Vec<PrintedLine>,
+    /// Notes on missing output, one sentence each.
+    pub notes: Vec<String>,
+}
+
+/// One line of output.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PrintedLine {
+    /// When it began.
+    pub at: WallTime,
+    pub server: ServerName,
+    /// The instance, or the group.
+    pub unit: GroupName,
+    /// The configuration's passwords are redacted, except for administrators.
+    pub text: String,
+}
+
+/// A request for a resource's output.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Asked {
+    pub name: ResourceName,
+    /// Only this server's output; all if `None`.
+    pub server: Option<ServerName>,
+    /// The maximum number of lines.
+    pub lines: Option<usize>,
+    /// Omit older lines.
+    pub since: WallTime,
+    /// Only the called server's output.
+    pub here: bool,
+}
+
+impl App {
+    /// The last lines of a resource's output, from every server that may have run it.
+    ///
+    /// # Errors
+    /// Not allowed, no such resource or server, or the server that was named does not answer.
+    pub async fn resource_log(&self, by: &Caller, asked: Asked) -> Result<Printed, AppError> {
+        by.must_be(Role::Viewer)?;
+        let state = self.seen();
+        if asked.here {
+            return self.printed_here(by, &state, &asked).await;
+        }
+        let Some(view) = view::one(&state, &asked.name, wall_now()) else {
+            return Err(no_such_resource(&state, &asked.name).into());
+        };
+        if let Some(server) = &asked.server {
+            if !state.servers.contains_key(server) {
+                return Err(AppError::NotFound { kind: Kind::Server, name: server.to_string() });
+            }
+            return self.printed_on(by, &state, server, &asked).await;
+        }
+        let members = state.servers.iter().filter(|(_, entry)| entry.config.value.role.runs_groups());
+        let joined = members.filter_map(|(server, entry)| Some((server, entry.presence.as_ref()?.value.up)));
+        let (up, down): (Vec<_>, Vec<_>) = joined.partition(|(_, up)| *up);
+        let (known, wanted) = (&state, &asked);
+        let ask = |(server, _)| async move { (server, self.printed_on(by, known, server, wanted).await) };
+        let said = join_all(up.into_iter().map(ask)).await;
+        let mut all = Printed::default();
+        for (server, printed) in said {
+            match printed {
+                Ok(printed) => {
+                    all.lines.extend(printed.lines);
+                    all.notes.extend(printed.notes);
+                }
+                Err(error) => all.notes.push(format!("any output on {server} is missing: {error}")),
+            }
+        }
+        let missing = down.iter().map(|(server, _)| format!("any output on {server} is missing: it is down"));
+        all.notes.extend(missing);
+        if all.lines.is_empty() && view.type_name == SYSTEMD {
+            all.notes.push("a systemd service logs to its server's journal: `journalctl -u UNIT`".to_owned());
+        }
+        // The stable sort keeps each server's lines in order.
+        all.lines.sort_by_key(|line| line.at);
+        Ok(all.shortened(asked.most()))
+    }
+
+    async fn printed_on(
+        &self,
+        by: &Caller,
+        state: &State,
+        server: &ServerName,
+        asked: &Asked,
+    ) -> Result<Printed, AppError> {
+        if *server == self.node.status().server {
+            return self.printed_here(by, state, asked).await;
+        }
+        let port = state.settings.as_ref().map_or(0, |settings| settings.value.port);
+        let asked = Asked { here: true, server: None, ..asked.clone() };
+        self.fleet.printed_there(server, &addresses_of(state, server), port, by, asked).await
+    }
+
+    async fn printed_here(&self, by: &Caller, state: &State, asked: &Asked) -> Result<Printed, AppError> {
+        let Some(resources) = &self.resources else { return Ok(Printed::default()) };
+        let units = view::one(state, &asked.name, wall_now()).map_or_else(Vec::new, |view| view.instances);
+        let (server, secrets) = (self.node.status().server, Secrets::of(state));
+        let mut all = Printed::default();
+        for unit in units.into_iter().map(|instance| instance.unit) {
+            let printed = resources.printed(&unit, &asked.name, asked.most(), asked.since).await;
+            let printed = printed.map_err(|why| {
+                AppError::File(format!("{server} cannot read the output of {}: {why}", asked.name))
+            })?;
+            all.lines.extend(printed.into_iter().map(|(at, text)| PrintedLine {
+                at,
+                server: server.clone(),
+                unit: unit.clone(),
+                text: secrets.shown_to(by, text),
+            }));
+        }
+        all.lines.sort_by_key(|line| line.at);
+        Ok(all.shortened(asked.most()))
+    }
+}
+
+impl Asked {
+    fn most(&self) -> usize {
+        self.lines.unwrap_or(LINES_SHOWN)
+    }
+}
+
+impl Printed {
+    /// Keeps the last `most` lines, or fewer if the reply would be too large.
+    fn shortened(mut self, most: usize) -> Self {
+        self.lines.drain(..self.lines.len().saturating_sub(most));
+        let mut bytes = 0;
+        let fitting = self.lines.iter().rev().take_while(|line| {
+            bytes += line.text.len() + line.server.as_str().len() + line.unit.as_str().len() + 32;
+            bytes <= MOST_BYTES
+        });
+        let cut = self.lines.len() - fitting.count();
+        if cut > 0 {
+            self.lines.drain(..cut);
+            self.notes.push(format!("{cut} older lines do not fit into one answer"));
+        }
+        self
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn line(at: u64, text: &str) -> PrintedLine {
+        PrintedLine { at: WallTime(at), server: "kiki".into(), unit: "web".into(), text: text.to_owned() }
+    }
+
+    #[test]
+    fn an_answer_has_the_last_lines_and_says_what_does_not_fit() {
+        let all = Printed { lines: (0..10).map(|at| line(at, "x")).collect(), notes: Vec::new() };
+        let last = all.clone().shortened(3);
+        assert_eq!((last.lines[0].at, last.lines.len(), last.notes.len()), (WallTime(7), 3, 0));
+        let long = "x".repeat(MOST_BYTES / 2);
+        let all = Printed { lines: (0..5).map(|at| line(at, &long)).collect(), notes: Vec::new() };
+        let last = all.shortened(5);
+        assert_eq!((last.lines[0].at, last.lines.len()), (WallTime(4), 1));
+        assert_eq!(last.notes, ["4 older lines do not fit into one answer"]);
+    }
+}

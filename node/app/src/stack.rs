@@ -1,0 +1,111 @@
+//! The status of this server's components: whether each runs, since when, and its restart count.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use tasuki_actors::supervise::{Life, TreeNode};
+use tasuki_core::{ids::ServerName, time::WallTime};
+
+use super::{App, AppError, Caller, Role};
+use crate::local::registry::{StackResource, stack};
+
+/// The guard's report on itself and on the nodes that it has started.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Guarded {
+    /// The guard's start time.
+    pub since: WallTime,
+    /// The number of nodes that it has started; 0 if an older guard does not report it.
+    pub nodes: u32,
+}
+
+/// One component.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PartStatus {
+    pub name: String,
+    /// The supervisor that restarts it.
+    pub agent: String,
+    pub running: bool,
+    /// The time of its last state change; 0 if unknown.
+    pub since: WallTime,
+    /// How long its last start took, milliseconds.
+    pub took_ms: u64,
+    /// Restarts since its supervisor started.
+    pub restarts: u32,
+    pub description: String,
+}
+
+/// The components, in start order.
+fn parts(guarded: &Guarded, tree: Option<&TreeNode>) -> Vec<PartStatus> {
+    let lives = |name: &str| match (name.trim_start_matches("tasuki."), tree) {
+        // A node does not outlive its guard.
+        ("guard", _) => (true, Life { since: guarded.since, took: Duration::ZERO, starts: 1 }),
+        (_, None) => (false, Life::default()),
+        ("ohas", Some(root)) => (root.running, Life { starts: guarded.nodes.max(1), ..root.life.clone() }),
+        (part, Some(root)) => root
+            .children
+            .iter()
+            .find(|child| child.name == part)
+            .map_or((false, Life::default()), |child| (child.running, child.life.clone())),
+    };
+    let part = |StackResource { name, agent, description, .. }| {
+        let (running, life) = lives(&name);
+        let took_ms = u64::try_from(life.took.as_millis()).unwrap_or(u64::MAX);
+        PartStatus {
+            running,
+            since: life.since,
+            took_ms,
+            restarts: life.restarts(),
+            name,
+            agent,
+            description,
+        }
+    };
+    stack().into_iter().map(part).collect()
+}
+
+/// The components of a server whose node is not running.
+#[must_use]
+pub fn stopped() -> Vec<PartStatus> {
+    let mut parts = parts(&Guarded::default(), None);
+    parts.iter_mut().for_each(|part| part.running = false);
+    parts
+}
+
+impl App {
+    /// This server's components in start order, and its name.
+    ///
+    /// # Errors
+    /// Not allowed.
+    pub async fn stack_status(&self, by: &Caller) -> Result<(Vec<PartStatus>, ServerName), AppError> {
+        by.must_be(Role::Viewer)?;
+        let tree = self.node.live_tree().await;
+        Ok((parts(&self.guarded, tree.as_ref()), self.node.status().server))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_part_is_as_its_supervisor_says() {
+        let node = |name: &str, running, starts, children| {
+            let life = Life { since: WallTime(7), took: Duration::from_millis(12), starts };
+            TreeNode { name: name.to_owned(), running, life, children }
+        };
+        let tree =
+            node("ohas", true, 1, vec![node("events", true, 3, vec![]), node("crs", false, 1, vec![])]);
+        let guarded = Guarded { since: WallTime(3), nodes: 2 };
+        let said = parts(&guarded, Some(&tree));
+        let of = |name: &str| {
+            let part = said.iter().find(|part| part.name == format!("tasuki.{name}"));
+            part.map(|part| (part.running, part.since.0, part.took_ms, part.restarts))
+        };
+        assert_eq!(of("guard"), Some((true, 3, 0, 0)));
+        assert_eq!(of("ohas"), Some((true, 7, 12, 1)), "the guard has started it twice");
+        assert_eq!(of("events"), Some((true, 7, 12, 2)));
+        assert_eq!(of("crs"), Some((false, 7, 12, 0)));
+        assert_eq!(of("sync"), Some((false, 0, 0, 0)), "it is not there");
+        assert!(parts(&guarded, None).iter().all(|part| part.running == (part.name == "tasuki.guard")));
+    }
+}

@@ -1,0 +1,164 @@
+//! `tasuki registry backup | backups | check | dump | restore`
+
+use std::path::{Path, PathBuf};
+
+use serde::Serialize;
+use tasuki_app::{
+    AppError,
+    error::Exit,
+    local::backups::{Backup, BackupError, Kept, Kind, Origin, keep, kept, write_to},
+    registry::{ItemView, dump as items_of},
+    wall_now,
+};
+use tasuki_core::{
+    ids::{GroupName, ServerName},
+    registry::anew::floor,
+};
+use tasuki_identity::Identity;
+
+use super::{
+    Context,
+    output::{Cell, table},
+    registry::one,
+    versions,
+};
+
+/// Summary of a backup, for `check`.
+#[derive(Serialize)]
+struct Checked {
+    file: PathBuf,
+    #[serde(flatten)]
+    origin: Origin,
+    servers: Vec<ServerName>,
+    groups: Vec<GroupName>,
+}
+
+/// Full contents of a backup, for `dump`.
+#[derive(Serialize)]
+struct Dumped {
+    #[serde(flatten)]
+    origin: Origin,
+    items: Vec<ItemView>,
+}
+
+pub(super) async fn make(context: &Context, file: Option<PathBuf>) -> Result<(), AppError> {
+    let Some(file) = file else {
+        return context.out.show(&keep_one(context).await?, |made| short(&made.path, &made.origin));
+    };
+    write_to(&file, &written(context).await?)?;
+    check(context, &file)
+}
+
+async fn written(context: &Context) -> Result<Vec<u8>, AppError> {
+    context.connect().await?.patient().await?.registry_backup().await
+}
+
+/// Makes a backup and stores it in this server's data directory.
+pub(super) async fn keep_one(context: &Context) -> Result<Kept, AppError> {
+    let data = &context.options.data;
+    // Fail before the request: a machine that is not a server has nowhere to store it.
+    Identity::load(data)?;
+    let written = written(context).await?;
+    let backup = Backup::read(&written).map_err(AppError::Failed)?;
+    Ok(keep(data, Kind::Manual, &backup, &written)?)
+}
+
+pub(super) fn list(context: &Context) -> Result<(), AppError> {
+    let data = &context.options.data;
+    Identity::load(data)?;
+    context.out.show(&kept(data)?, |all| {
+        if all.is_empty() {
+            return "this server has no backup of the registry yet".to_owned();
+        }
+        let row = |one: &Kept| -> Vec<Cell> {
+            let Origin { at, revision, .. } = &one.origin;
+            let size = format!("{} KiB", one.size.div_ceil(1024));
+            let path = one.path.display().to_string();
+            vec![
+                at.to_string().into(),
+                revision.to_string().into(),
+                one.kind.word().into(),
+                size.into(),
+                path.into(),
+            ]
+        };
+        let rows: Vec<Vec<Cell>> = all.iter().map(row).collect();
+        table(&["CREATED", "REVISION", "KIND", "SIZE", "FILE"], &rows, context.out.color)
+    })
+}
+
+pub(super) fn check(context: &Context, file: &Path) -> Result<(), AppError> {
+    let Backup { origin, state } = Backup::open(file)?;
+    let groups = state.groups.iter().filter(|(_, group)| group.config.is_some());
+    let checked = Checked {
+        file: file.to_owned(),
+        origin,
+        servers: state.servers.keys().cloned().collect(),
+        groups: groups.map(|(name, _)| name.clone()).collect(),
+    };
+    context.out.show(&checked, |Checked { file, origin, servers, groups }| {
+        let (servers, groups) = (servers.len(), groups.len());
+        format!("{}, with {servers} servers and {groups} groups", short(file, origin))
+    })
+}
+
+fn short(file: &Path, origin: &Origin) -> String {
+    let Origin { cluster, revision, at, server, .. } = origin;
+    format!("{} is whole: cluster {cluster}, revision {revision}, made at {at} on {server}", file.display())
+}
+
+pub(super) fn dump(context: &Context, file: &Path) -> Result<(), AppError> {
+    let Backup { origin, state } = Backup::open(file)?;
+    let dumped = Dumped { origin, items: items_of(&state) };
+    context.out.show(&dumped, |Dumped { origin, items }| {
+        let items: Vec<String> = items.iter().map(one).collect();
+        format!("{}\n\n{}", short(file, origin), items.join("\n\n"))
+    })
+}
+
+pub(super) async fn restore(
+    context: &Context,
+    file: &Path,
+    dry_run: bool,
+    yes: bool,
+) -> Result<(), AppError> {
+    let backup = Backup::open(file)?;
+    let text = backup.text().ok_or_else(|| BackupError::No {
+        file: file.to_owned(),
+        why: "it contains no configuration".to_owned(),
+    })?;
+    let (name, mut wishes) = (file.display().to_string(), backup.state.wishes());
+    // With thousands of groups this exceeds the usual request timeout.
+    let client = context.connect().await?.patient().await?;
+    // R35: this cluster does not know which epochs the backup's cluster reached, nor whether the backup was
+    // restored before.
+    if client.cluster_status().await?.lineage.as_ref() != Some(&backup.origin.lineage) {
+        match floor::checked(wall_now(), wishes.epoch, backup.origin.at) {
+            Ok(floor) => wishes.epoch = floor,
+            Err(fault) => {
+                context.out.say(&format!("warning: fencing tokens could repeat (TSK-1215): {fault}"))
+            }
+        }
+    }
+    let restore =
+        |confirmed| client.registry_restore(text.clone(), name.clone(), Some(wishes.clone()), confirmed);
+    let planned = restore(false).await?;
+    if dry_run {
+        return context.out.show(&planned, |planned| versions::shown(planned, context.out.color));
+    }
+    if !context.out.json {
+        context.out.text(&versions::shown(&planned, context.out.color))?;
+        context.out.text("")?;
+    }
+    let Origin { revision, at, .. } = &backup.origin;
+    if !yes && !context.agrees(&format!("Restore the desired state of {at} (revision {revision})?"))? {
+        return Err(AppError::Coded {
+            code: "TSK-1788".to_owned(),
+            message: format!("nothing was changed: restoring the desired state of {at} was not confirmed"),
+            remedy: "use --yes to confirm".to_owned(),
+            exit: Exit::Usage,
+        });
+    }
+    let done = restore(true).await?;
+    context.out.show(&done, |done| super::config::pushed(&done.push, context.out.color))
+}

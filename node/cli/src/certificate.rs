@@ -1,0 +1,261 @@
+//! `tasuki cluster certificate [list | revoke | renew]`. A new certificate is signed locally with this
+//! server's CA key, which the node never hands out, and is then registered with the node if that is running.
+
+use std::{
+    path::{Path, PathBuf},
+    sync::atomic::Ordering,
+    time::Duration,
+};
+
+use clap::{Args, Subcommand, ValueEnum};
+use serde_json::json;
+use tasuki_app::{
+    AppError,
+    access::{Certificate, Standing},
+};
+use tasuki_core::{ids::Fingerprint, time::WallTime};
+use tasuki_identity::{Identity, Role};
+use tasuki_render::spans::span;
+use tasuki_rpc::client::{Client, Place, certificate_in, credentials};
+
+use super::{
+    Context,
+    cluster::accepted_as,
+    output::{Cell, table},
+};
+
+/// `tasuki cluster certificate`
+#[derive(Debug, Args)]
+#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
+pub struct CertificateArgs {
+    /// Other certificate operations
+    #[command(subcommand)]
+    pub verb: Option<CertificateVerb>,
+    /// Holder of the certificate: the name that `tasuki history` shows
+    #[arg(required = true)]
+    pub name: Option<String>,
+    /// Role to grant
+    #[arg(long, value_enum, required = true)]
+    pub role: Option<RoleArg>,
+    /// New directory for ca.pem, NAME.pem and NAME.key
+    #[arg(long, value_name = "DIR", required = true)]
+    pub out: Option<PathBuf>,
+    /// Validity period, like 12h or 90d; at most ten years
+    #[arg(long, value_name = "SPAN", value_parser = span, default_value = "90d")]
+    pub expires: Duration,
+}
+
+/// `tasuki cluster certificate …`
+#[derive(Debug, Subcommand)]
+pub enum CertificateVerb {
+    /// List the certificates of members, users and programs, and the users with a password
+    List,
+    /// Revoke client certificates
+    Revoke(RevokeArgs),
+    /// Renew the certificate in the --identity directory on the same terms, and update the trusted CAs
+    Renew,
+}
+
+/// `tasuki cluster certificate revoke`
+#[derive(Debug, Args)]
+pub struct RevokeArgs {
+    /// Revoke all certificates issued to this name so far, including unlisted ones
+    #[arg(required_unless_present_any = ["fingerprint", "unlisted"])]
+    pub name: Option<String>,
+    /// Revoke only the certificate with this fingerprint, or this prefix of a listed one
+    #[arg(long, value_name = "DIGITS", conflicts_with = "name")]
+    pub fingerprint: Option<String>,
+    /// Reject all unlisted certificates, now and in future, such as those that a removed server could still
+    /// sign
+    #[arg(long, conflicts_with_all = ["name", "fingerprint"])]
+    pub unlisted: bool,
+    /// Confirm: clients with these certificates are refused from now on
+    #[arg(long)]
+    pub yes: bool,
+}
+
+/// The role that a certificate grants.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum RoleArg {
+    /// Read-only access
+    Viewer,
+    /// Read access; start, stop and move groups; shut servers down
+    Operator,
+    /// Full access, including the configuration and join tokens
+    Admin,
+}
+
+impl From<RoleArg> for Role {
+    fn from(role: RoleArg) -> Self {
+        match role {
+            RoleArg::Viewer => Self::Viewer,
+            RoleArg::Operator => Self::Operator,
+            RoleArg::Admin => Self::Admin,
+        }
+    }
+}
+
+pub(super) async fn perform(context: &Context, arguments: CertificateArgs) -> Result<(), AppError> {
+    let CertificateArgs { verb, name, role, out, expires } = arguments;
+    match (verb, name, role, out) {
+        (Some(CertificateVerb::List), ..) => list(context).await,
+        (Some(CertificateVerb::Revoke(which)), ..) => revoke(context, which).await,
+        (Some(CertificateVerb::Renew), ..) => renew(context).await,
+        (None, Some(name), Some(role), Some(out)) => issue(context, &name, role.into(), &out, expires).await,
+        _ => Err(AppError::Invalid("a certificate needs NAME, --role and --out".to_owned())),
+    }
+}
+
+/// Writes a new certificate to its own directory, and registers it.
+async fn issue(
+    context: &Context,
+    name: &str,
+    role: Role,
+    out: &Path,
+    expires: Duration,
+) -> Result<(), AppError> {
+    let identity = Identity::load(&context.options.data)?;
+    let (ends, fingerprint) = identity.hand_out(out, name, role, expires)?;
+    let listed = note(context, fingerprint.clone(), name, role, ends).await;
+    let value = json!({
+        "cluster": identity.cluster(),
+        "name": name,
+        "role": role.to_string(),
+        "expires": ends,
+        "folder": out,
+        "fingerprint": fingerprint,
+        "listed": listed.is_ok(),
+    });
+    context.out.show(&value, |_| {
+        let folder = out.display();
+        format!(
+            "{name} has {role} access to cluster {} until {ends}, with the files in {folder}:\n\n  \
+             tasuki --address ADDRESS --identity {folder} cluster status\n  \
+             grpcurl -cacert {folder}/ca.pem -cert {folder}/{name}.pem -key {folder}/{name}.key \
+             ADDRESS:29001 tasuki.v1.Cluster/Status\n\n\
+             Keep the key private. To revoke it: `tasuki cluster certificate revoke {name}`.",
+            identity.cluster(),
+        )
+    })?;
+    if let Err(why) = listed {
+        context.out.say(&format!(
+            "\n`tasuki cluster certificate list` does not show it: {why}. If {name}'s certificates or all unlisted ones were revoked, it will be refused: issue it again while the node runs."
+        ));
+    }
+    Ok(())
+}
+
+/// Registers the certificate with the local node.
+async fn note(
+    context: &Context,
+    fingerprint: Option<Fingerprint>,
+    name: &str,
+    role: Role,
+    ends: WallTime,
+) -> Result<(), AppError> {
+    let key = fingerprint.ok_or_else(|| AppError::Failed("its key cannot be read".to_owned()))?;
+    let here = Place { address: None, identity: None, ..context.place() };
+    here.connect().await?.access_note(key, name.to_owned(), role.to_string(), ends).await?;
+    Ok(())
+}
+
+/// Renews the client certificate in use.
+async fn renew(context: &Context) -> Result<(), AppError> {
+    let Some(folder) = context.place().identity else {
+        return Err(AppError::Invalid("specify the certificate's directory with --identity".to_owned()));
+    };
+    let until = replace(context, &folder).await?;
+    context.out.show(&json!({ "folder": folder, "expires": until }), |_| {
+        format!("the certificate in {} is valid until {until}", folder.display())
+    })
+}
+
+/// Fetches and stores a new certificate; returns its expiry time.
+async fn replace(context: &Context, folder: &Path) -> Result<WallTime, AppError> {
+    let file = certificate_in(folder)?;
+    let public_key = credentials(&file)?.public_key()?;
+    let renewed = context.connect().await?.access_renew(public_key).await?;
+    tasuki_identity::replace(&file, &renewed.certificate, &renewed.authorities)?;
+    context.asides.renew.store(false, Ordering::Relaxed);
+    Ok(renewed.until)
+}
+
+/// Renews the client certificate if a server has asked for that. A failure here does not fail the command.
+pub(super) async fn keep(context: &Context) {
+    let Some(folder) = context.place().identity else { return };
+    if context.asides.renew.load(Ordering::Relaxed)
+        && let Err(error) = replace(context, &folder).await
+    {
+        let place = folder.display();
+        context.out.say(&format!(
+            "The certificate in {place} is due for renewal, but could not be renewed: {error}"
+        ));
+    }
+}
+
+async fn list(context: &Context) -> Result<(), AppError> {
+    let all = context.connect().await?.access_list().await?;
+    context.out.show(&json!({ "certificates": all }), |_| {
+        let rows: Vec<Vec<Cell>> = all.iter().map(row).collect();
+        table(&["NAME", "ROLE", "STATUS", "ISSUED", "EXPIRES", "BY", "FINGERPRINT"], &rows, context.out.color)
+    })
+}
+
+/// Number of fingerprint digits shown.
+const SHOWN: usize = 16;
+
+fn row(one: &Certificate) -> Vec<Cell> {
+    let time = |time: Option<WallTime>| time.map(|time| time.to_string()).unwrap_or_default();
+    let standing = match one.standing {
+        Standing::Good => "valid".to_owned(),
+        Standing::Unlisted => "valid, not listed".to_owned(),
+        Standing::Ended => "expired".to_owned(),
+        Standing::Revoked => format!("revoked {}", time(one.revoked)).trim_end().to_owned(),
+    };
+    let key = match one.password {
+        true => "(password)",
+        false => one.fingerprint.as_ref().map_or("", Fingerprint::as_str),
+    };
+    vec![
+        one.name.as_str().into(),
+        one.role.as_str().into(),
+        standing.into(),
+        time(one.since).into(),
+        time(one.until).into(),
+        one.by.as_str().into(),
+        key.get(..SHOWN).unwrap_or(key).into(),
+    ]
+}
+
+async fn revoke(context: &Context, which: RevokeArgs) -> Result<(), AppError> {
+    let RevokeArgs { name, fingerprint, unlisted, yes } = which;
+    let client = context.connect().await?;
+    let key = match &fingerprint {
+        Some(beginning) => Some(whole(&client, beginning).await?),
+        None => None,
+    };
+    let say = |yes| client.access_revoke(key.clone(), name.clone(), unlisted, yes);
+    let accepted = match say(yes).await {
+        Err(AppError::Coded { code, message, .. })
+            if code == "TSK-1660" && context.agrees(&format!("{message}. Continue?"))? =>
+        {
+            say(true).await?
+        }
+        done => done?,
+    };
+    accepted_as(context, accepted, "revoked; the local socket of each server needs no certificate")
+}
+
+/// Expands a prefix to the listed fingerprint that it matches. Without a match, the input is used as it is.
+async fn whole(client: &Client, beginning: &str) -> Result<Fingerprint, AppError> {
+    let digits = beginning.replace(':', "").to_lowercase();
+    let known = client.access_list().await?.into_iter().filter_map(|one| one.fingerprint);
+    let mut fitting: Vec<Fingerprint> = known.filter(|key| key.as_str().starts_with(&digits)).collect();
+    match (fitting.pop(), fitting.is_empty()) {
+        (Some(_), false) => {
+            Err(AppError::Invalid(format!("several fingerprints begin with {beginning}; give more digits")))
+        }
+        (Some(key), true) if !digits.is_empty() => Ok(key),
+        _ => Ok(Fingerprint::new(digits)),
+    }
+}

@@ -1,0 +1,44 @@
+//! `tasuki check`: one line and an exit code, for monitoring systems.
+
+use std::{process::ExitCode, time::Duration};
+
+use tasuki_app::{
+    AppError,
+    health::{Health, Level, health},
+};
+use tasuki_render::{group_because, words};
+use tokio::time::timeout;
+
+use super::{Context, output::Style};
+
+/// Shorter than the usual timeout of monitoring systems, so that they get a reason instead.
+const WITHIN: Duration = Duration::from_secs(8);
+
+pub(super) async fn perform(context: &Context) -> Result<ExitCode, AppError> {
+    let asked = timeout(WITHIN, async { context.connect().await?.cluster_status().await });
+    let health = match asked.await {
+        Ok(Ok(mut status)) => {
+            status.warnings = words::warnings(&status.warnings);
+            for group in &mut status.groups {
+                group.reason = group.reason.is_some().then(|| group_because(group));
+            }
+            health(&status)
+        }
+        Ok(Err(error)) => Health::only(Level::Critical, format!("{error} ({})", error.code())),
+        Err(_) => Health::only(Level::Critical, format!("the node did not answer within {WITHIN:?}")),
+    };
+    context.out.line(&health, |health| line(health, context.out.color))?;
+    Ok(ExitCode::from(health.level as u8))
+}
+
+/// Formats the level and the reasons as a single line, even if a reason contains line breaks.
+#[must_use]
+pub fn line(health: &Health, color: bool) -> String {
+    let (word, style) = match health.level {
+        Level::Ok => ("OK", Style::Good),
+        Level::Warning => ("WARNING", Style::Warn),
+        Level::Critical => ("CRITICAL", Style::Bad),
+    };
+    let because = health.because.join("; ").split_whitespace().collect::<Vec<_>>().join(" ");
+    format!("{}: {because}", style.paint(word, color))
+}

@@ -1,0 +1,221 @@
+//! `clpcl`, `clpdown` and `clpstdn`.
+//!
+//! In CLUSTERPRO, stopping the cluster stops its main service and the groups, while auxiliary services keep
+//! running. Tasuki puts the server on standby and keeps its node running, so that any server can start all of
+//! them again.
+
+use std::{process::ExitCode, time::Duration};
+
+use tasuki_app::{
+    AppError,
+    status::{ClusterStatus, GroupStatus, MemberKind, ModeName, ServerState, ServerStatus},
+};
+use tasuki_core::{
+    ids::ServerName,
+    registry::{
+        Refusal,
+        state::{AfterStop, ResourceState},
+    },
+};
+use tokio::time::sleep;
+
+use super::{
+    service, succeeded,
+    words::{Given, Known},
+};
+use crate::{
+    Context,
+    args::Waiting,
+    leaving::{Before, Who},
+    wait::{interrupted, patiently},
+};
+
+const CONTROL: Known = Known {
+    command: "clpcl",
+    flags: &[
+        "-s",
+        "-t",
+        "-r",
+        "--suspend",
+        "--resume",
+        "-a",
+        "-h=",
+        "-w=",
+        "--nowait",
+        "--force",
+        "--apito=",
+    ],
+    instead: &[("--web", NODE), ("--alert", NODE), ("--ib", NODE), ("--api", NODE)],
+};
+const NODE: &str =
+    "it is part of the node: `systemctl restart tasuki` restarts it, and moves this server's groups";
+const POWER: Known = Known {
+    command: "clpdown",
+    flags: &["-r", "-h="],
+    instead: &[("-d", "`tasuki server shutdown SERVER` leaves the machine as it is")],
+};
+const POWER_ALL: Known = Known {
+    command: "clpstdn",
+    flags: &["-r"],
+    instead: &[
+        ("-d", "`tasuki cluster shutdown --yes` leaves the machines as they are"),
+        ("-h", "omit it: the command applies to all servers"),
+    ],
+};
+
+/// Polling interval.
+const BEAT: Duration = Duration::from_millis(200);
+
+/// The servers that a command applies to.
+enum Whom {
+    Here,
+    Server(ServerName),
+    All,
+}
+
+impl Whom {
+    fn of(given: &Given) -> Self {
+        match given.value("-h") {
+            _ if given.has("-a") => Self::All,
+            Some(server) => Self::Server(ServerName::new(server)),
+            None => Self::Here,
+        }
+    }
+
+    fn among<'a>(&self, status: &'a ClusterStatus) -> Result<Vec<&'a ServerStatus>, AppError> {
+        let servers = status.servers.iter().filter(|one| one.kind == MemberKind::Server);
+        let name = match self {
+            Self::All => return Ok(servers.collect()),
+            Self::Here => &status.seen_from,
+            Self::Server(name) => name,
+        };
+        let found: Vec<&ServerStatus> = servers.filter(|one| one.name == *name).collect();
+        if found.is_empty() { Err(Refusal::NoSuchServer(name.clone()).into()) } else { Ok(found) }
+    }
+}
+
+pub(super) async fn control(context: &Context, words: &[String]) -> Result<ExitCode, AppError> {
+    let given = CONTROL.read(words)?;
+    let whom = Whom::of(&given);
+    let limit = match given.value("-w").map(str::parse::<u64>) {
+        None => None,
+        Some(Ok(seconds)) => Some(Duration::from_secs(seconds)),
+        Some(Err(_)) => return Err(AppError::Invalid("clpcl -w takes a number of seconds".to_owned())),
+    };
+    match given.one_of("clpcl", &["-s", "-t", "-r", "--suspend", "--resume"])? {
+        "--suspend" => {
+            context.connect().await?.cluster_suspend().await?;
+        }
+        "--resume" => {
+            context.connect().await?.cluster_resume().await?;
+        }
+        "-s" => start(context, &whom).await?,
+        again => {
+            let servers = stop(context, &whom).await?;
+            if !given.has("--nowait") || again == "-r" {
+                let late = "not everything has stopped";
+                let hint = "`clpstat` shows it";
+                let stopped = patiently(context, limit, late, hint, until_empty(context, &servers));
+                if stopped.await?.is_none() {
+                    return Ok(interrupted());
+                }
+            }
+            if again == "-r" {
+                start(context, &whom).await?;
+            }
+        }
+    }
+    succeeded(context)?;
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn start(context: &Context, whom: &Whom) -> Result<(), AppError> {
+    let (client, _) = service::begin(context).await?;
+    let status = client.cluster_status().await?;
+    let servers = whom.among(&status)?;
+    if status.mode == ModeName::Stopping {
+        client.cluster_resume().await?;
+    }
+    for server in servers.iter().filter(|server| server.standby) {
+        match client.server_resume(server.name.clone(), String::new()).await {
+            Err(AppError::Refused(Refusal::NotOnStandby(_))) => {}
+            resumed => {
+                resumed?;
+            }
+        }
+    }
+    // A node can be started only on its own machine.
+    let down =
+        servers.iter().find(|server| matches!(server.state, ServerState::Down | ServerState::NotJoined));
+    down.map_or(Ok(()), |server| Err(Refusal::ServerDown(server.name.clone()).into()))
+}
+
+/// Puts servers on standby, stopping everything on them; returns their names.
+async fn stop(context: &Context, whom: &Whom) -> Result<Vec<ServerName>, AppError> {
+    let client = context.connect().await?;
+    let status = client.cluster_status().await?;
+    let up = whom.among(&status)?.into_iter().filter(|server| server.state == ServerState::Up);
+    let servers: Vec<ServerName> = up.map(|server| server.name.clone()).collect();
+    // Suspend first, or groups would move from server to server until the last has stopped.
+    let at_once = servers.len() > 1 && status.mode != ModeName::Stopping;
+    if at_once && status.mode == ModeName::Running {
+        client.cluster_suspend().await?;
+    }
+    let mut told = Ok(());
+    for server in &servers {
+        told = client.server_standby(server.clone(), None, true, String::new()).await.map(drop);
+        if told.is_err() {
+            break;
+        }
+    }
+    if at_once && let Err(error) = client.cluster_resume().await {
+        return Err(AppError::Failed(format!(
+            "{error}; the cluster is still suspended, and nothing fails over: run `clpcl --resume`"
+        )));
+    }
+    told.map(|()| servers)
+}
+
+async fn until_empty(context: &Context, servers: &[ServerName]) -> Result<(), AppError> {
+    let stuck = |group: &&GroupStatus| {
+        group.releasing && group.resources.iter().any(|one| one.state == ResourceState::OfflineFailure)
+    };
+    loop {
+        let status = context.connect().await?.cluster_status().await?;
+        let here =
+            |group: &&GroupStatus| group.server.as_ref().is_some_and(|server| servers.contains(server));
+        let left: Vec<&GroupStatus> = status.groups.iter().filter(here).collect();
+        if left.is_empty() {
+            return Ok(());
+        }
+        if let Some(group) = left.into_iter().find(stuck) {
+            return Err(AppError::Failed(format!("group {} does not stop", group.name)));
+        }
+        sleep(BEAT).await;
+    }
+}
+
+pub(super) async fn down(context: &Context, words: &[String]) -> Result<ExitCode, AppError> {
+    let given = POWER.read(words)?;
+    let client = context.connect().await?;
+    let server = match given.value("-h") {
+        Some(server) => ServerName::new(server),
+        None => client.cluster_status().await?.seen_from,
+    };
+    let before = Before::look(context, Who::Server(server.clone())).await?;
+    let accepted = client.server_shutdown(server, after(&given)).await?;
+    before.until_left(context, accepted, WAITS).await
+}
+
+pub(super) async fn down_all(context: &Context, words: &[String]) -> Result<ExitCode, AppError> {
+    let given = POWER_ALL.read(words)?;
+    let before = Before::look(context, Who::Cluster).await?;
+    let accepted = context.connect().await?.cluster_shutdown(after(&given), true).await?;
+    before.until_left(context, accepted, WAITS).await
+}
+
+const WAITS: Waiting = Waiting { no_wait: false, wait: false, timeout: None };
+
+fn after(given: &Given) -> AfterStop {
+    if given.has("-r") { AfterStop::Reboot } else { AfterStop::PowerOff }
+}

@@ -1,0 +1,29 @@
+//! `clplogcc`: the logs of all servers in one archive.
+
+use std::path::PathBuf;
+
+use tasuki_app::{AppError, collected::Wanted};
+use tasuki_core::{ids::ServerName, time::WallTime};
+
+use super::{succeeded, words::Known};
+use crate::{Context, collect::collect};
+
+const COLLECT: Known = Known {
+    command: "clplogcc",
+    // The type (`-t type1`) and the number of old system logs (`-r 2`) are accepted and ignored: everything
+    // is collected.
+    flags: &["-n=", "-o=", "-t=", "-r=", "-l"],
+    instead: &[("-h", "`tasuki log collect --address SERVER` asks the node of another server")],
+};
+
+pub(super) async fn perform(context: &Context, words: &[String]) -> Result<(), AppError> {
+    let given = COLLECT.read(words)?;
+    if let Some(word) = given.rest.first() {
+        return Err(AppError::Invalid(format!("clplogcc does not know {word:?}")));
+    }
+    let servers = given.values("-n").map(ServerName::new).collect();
+    // Like CLUSTERPRO, collect everything that is kept.
+    let wanted = Wanted { since: WallTime(0), servers, here: given.has("-l") };
+    collect(context, given.value("-o").map(PathBuf::from), wanted).await?;
+    succeeded(context)
+}

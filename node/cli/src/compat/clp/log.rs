@@ -1,0 +1,66 @@
+//! `clplogcmd`, which resource scripts call: writes a line to syslog and to the resource's output.
+
+use std::{env, os::unix::net::UnixDatagram, path::Path};
+
+use tasuki_app::AppError;
+use tasuki_system::{confinement::MARK, printed::harmless};
+
+use super::words::Known;
+use crate::Context;
+
+const WRITE: Known = Known {
+    command: "clplogcmd",
+    flags: &["-m=", "-l=", "-i=", "--syslog", "--alert", "--mail", "--trap"],
+    instead: &[],
+};
+/// The syslog socket.
+const LOG: &str = "/dev/log";
+/// The syslog facility `daemon`.
+const DAEMON: u8 = 3 << 3;
+
+pub(super) fn write(context: &Context, words: &[String]) -> Result<(), AppError> {
+    let given = WRITE.read(words)?;
+    let Some(text) = given.value("-m") else {
+        return Err(AppError::Invalid("clplogcmd needs -m and a message".to_owned()));
+    };
+    let (word, severity) = match given.value("-l").unwrap_or("INFO").to_uppercase().as_str() {
+        "ERR" | "ERROR" => ("ERROR", 3),
+        "WARN" | "WARNING" => ("WARN", 4),
+        "INFO" => ("INFO", 6),
+        other => return Err(AppError::Invalid(format!("clplogcmd -l takes INFO, WARN or ERR, not {other}"))),
+    };
+    let text = harmless(text, false);
+    // A resource's output is stored by its server, and readable from any server.
+    let in_script = env::var_os(MARK).is_some();
+    if in_script {
+        eprintln!("{word} {text}");
+    }
+    let sent = send(Path::new(LOG), DAEMON | severity, &text);
+    match sent {
+        // A container may have no syslog.
+        Err(error) if !in_script => Err(AppError::File(format!("{LOG}: {error}"))),
+        _ => context.out.text("Command succeeded."),
+    }
+}
+
+fn send(log: &Path, priority: u8, text: &str) -> std::io::Result<usize> {
+    let text = text.replace('\n', " ");
+    UnixDatagram::unbound()?.send_to(format!("<{priority}>clplogcmd: {text}").as_bytes(), log)
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line_comes_to_the_log_with_its_weight() {
+        let folder = tempfile::tempdir().unwrap();
+        let place = folder.path().join("log");
+        let log = UnixDatagram::bind(&place).unwrap();
+        send(&place, DAEMON | 4, "disk\nnearly full").unwrap();
+        let mut heard = [0; 100];
+        let length = log.recv(&mut heard).unwrap();
+        assert_eq!(&heard[..length], b"<28>clplogcmd: disk nearly full");
+    }
+}

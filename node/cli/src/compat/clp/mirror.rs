@@ -1,0 +1,166 @@
+//! `clpmdstat` and `clpmdctrl`.
+
+use std::{process::ExitCode, time::Duration};
+
+use tasuki_app::{
+    AppError,
+    mirrors::{CopyStatus, VolumeStatus},
+};
+use tasuki_core::{ids::VolumeName, mirror::Colour};
+
+use super::words::{Given, Known};
+use crate::{
+    Context,
+    args::Waiting,
+    mirror::{self, MirrorVerb},
+};
+
+const STATUS: Known = Known {
+    command: "clpmdstat",
+    flags: &["-l|--list", "-m|--mirror=", "-d|--detail="],
+    instead: &[
+        ("-c", "`tasuki mirror detail DISK` shows its areas"),
+        ("--connect", "`tasuki mirror detail DISK` shows its areas"),
+        ("-a", "`tasuki mirror detail DISK` shows the primary"),
+        ("--active", "`tasuki mirror detail DISK` shows the primary"),
+        ("-p", "`tasuki mirror detail DISK` shows all available statistics"),
+        ("--perf", "`tasuki mirror detail DISK` shows all available statistics"),
+    ],
+};
+const CONTROL: Known = Known {
+    command: "clpmdctrl",
+    flags: &[
+        "-r|--recovery=",
+        "-f|--force=",
+        "-b|--break=",
+        "--resize=",
+        "--rwait|-w=",
+        "-timeout=",
+        "-rcancel",
+    ],
+    instead: &[
+        ("-a", GROUP),
+        ("--active", GROUP),
+        ("-d", GROUP),
+        ("--deactive", GROUP),
+        ("-nomount", GROUP),
+        ("--sync", "omit it: a write is acknowledged when every up-to-date replica has it"),
+        ("--nosync", "omit it: a write is acknowledged when every up-to-date replica has it"),
+        ("--getreplace", "`tasuki mirror detail DISK` shows whether a replica is new"),
+        ("--mdcswitch", "the networks of mirrors are in the configuration: `use = \"mirror\"`"),
+        ("--compress", "omit it: replication is never compressed"),
+    ],
+};
+const GROUP: &str = "a disk opens and closes with its group: `clpgrp -s GROUP`, `clpgrp -t GROUP`";
+/// Width of a replica's column.
+const COLUMN: usize = 15;
+
+pub(super) async fn status(context: &Context, words: &[String]) -> Result<(), AppError> {
+    let given = STATUS.read(words)?;
+    let client = context.connect().await?;
+    if given.one_of("clpmdstat", &["-l", "-m", "-d"])? == "-l" {
+        return context.out.show(&client.mirror_status(None).await?, |volumes| {
+            let names = volumes.iter().map(|volume| format!(" <{}>", volume.name));
+            names.collect::<Vec<_>>().join("\n")
+        });
+    }
+    let name = given.value("-m").or(given.value("-d")).map(VolumeName::new);
+    context.out.show(&client.mirror_status(name).await?, |volumes| {
+        volumes.iter().map(picture).collect::<Vec<_>>().join("\n\n")
+    })
+}
+
+fn picture(volume: &VolumeStatus) -> String {
+    let row = |name: &str, cell: fn(&CopyStatus) -> String| {
+        let cells: String = volume.copies.iter().map(|copy| format!(" {:<COLUMN$}", cell(copy))).collect();
+        format!(" {name:<COLUMN$}{cells}").trim_end().to_owned()
+    };
+    let mut lines = vec![
+        format!(" Mirror Status: {}", word(volume)),
+        String::new(),
+        row(volume.name.as_str(), |copy| copy.server.to_string()),
+        format!(" {}", "-".repeat(COLUMN + volume.copies.len() * (COLUMN + 1))),
+        row("Mirror Color", |copy| colour(copy.colour).to_owned()),
+    ];
+    if volume.copies.iter().any(|copy| copy.progress.is_some()) {
+        lines.push(row("Recovery", |copy| match &copy.progress {
+            Some(progress) => format!("{}%", progress.done.saturating_mul(100) / progress.total.max(1)),
+            None => "-".to_owned(),
+        }));
+    }
+    lines.join("\n")
+}
+
+/// The colour names that scripts match.
+fn colour(colour: Colour) -> &'static str {
+    match colour {
+        Colour::Green => "GREEN",
+        Colour::Yellow => "YELLOW",
+        Colour::Red => "RED",
+        Colour::Grey => "GRAY",
+    }
+}
+
+/// The overall status of all replicas.
+fn word(volume: &VolumeStatus) -> &'static str {
+    let any = |colour: Colour| volume.copies.iter().any(|copy| copy.colour == colour);
+    if volume.size == 0 {
+        return "No Construction";
+    }
+    let worst = [(Colour::Yellow, "Recovering"), (Colour::Red, "Abnormal"), (Colour::Grey, "Uncertain")];
+    worst.into_iter().find(|(colour, _)| any(*colour)).map_or("Normal", |(_, word)| word)
+}
+
+/// The positional arguments: the disk comes last, optionally after the source server or a size.
+struct Meant {
+    volume: String,
+    before: Option<String>,
+}
+
+pub(super) async fn control(context: &Context, words: &[String]) -> Result<ExitCode, AppError> {
+    let given = CONTROL.read(words)?;
+    let verb = given.one_of("clpmdctrl", &["-r", "-f", "-b", "--resize", "--rwait"])?;
+    let mut names = given.value(verb).into_iter().chain(given.rest.iter().map(String::as_str));
+    let volume = names.next_back().unwrap_or_default().to_owned();
+    let meant = Meant { volume, before: names.next_back().map(str::to_owned) };
+    let verb = match verb {
+        "-r" => return mirror::begin_rebuild(context, meant.volume, false).await,
+        "-f" => {
+            is_good(context, &meant).await?;
+            // Up-to-date replicas are copied too; data that only one replica has is never overwritten.
+            return mirror::begin_rebuild(context, meant.volume, true).await;
+        }
+        "--rwait" => return wait(context, &given, meant.volume).await,
+        "-b" => MirrorVerb::Stop { volume: meant.volume },
+        _ => MirrorVerb::Resize { volume: meant.volume },
+    };
+    mirror::perform(context, verb).await
+}
+
+/// Refuses a source server whose replica is not up to date.
+async fn is_good(context: &Context, Meant { volume, before }: &Meant) -> Result<(), AppError> {
+    let Some(source) = before else { return Ok(()) };
+    let name = VolumeName::new(volume.as_str());
+    let found = context.connect().await?.mirror_status(Some(name)).await?;
+    match found.first() {
+        Some(disk) if !disk.good.iter().any(|good| good.as_str() == source) => {
+            Err(AppError::Invalid(format!(
+                "the replica of {volume} on {source} is not up to date, so it cannot be the source; `tasuki mirror \
+                 force {volume} --server {source}` uses it anyway"
+            )))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Waits without starting a resync. With `-rcancel`, the resync is stopped after `-timeout` seconds.
+async fn wait(context: &Context, given: &Given, volume: String) -> Result<ExitCode, AppError> {
+    let seconds = given.value("-timeout").map(str::parse).transpose();
+    let seconds = seconds.map_err(|_| AppError::Invalid("clpmdctrl -timeout takes seconds".to_owned()))?;
+    let timeout = seconds.map(Duration::from_secs);
+    let waited = mirror::until_good(context, &volume, Waiting { no_wait: false, wait: true, timeout }).await;
+    if matches!(waited, Err(AppError::TookTooLong(_))) && given.has("-rcancel") {
+        mirror::perform(context, MirrorVerb::Stop { volume }).await?;
+    }
+    waited
+}

@@ -1,0 +1,127 @@
+//! `clpgrp` and `clprsc`.
+
+use std::process::ExitCode;
+
+use tasuki_app::{AppError, resources::Acted};
+use tasuki_core::{
+    ids::{GroupName, ResourceName, ServerName},
+    registry::state::{GroupState, Target},
+};
+use tasuki_rpc::client::Goal;
+
+use super::{succeeded, words::Known};
+use crate::{
+    Context,
+    wait::{each, interrupted},
+};
+
+const GROUP: Known = Known {
+    command: "clpgrp",
+    flags: &["-s?", "-t?", "-m?", "-n?", "-h=", "-a?", "-f", "--apito="],
+    instead: &[("-l", "`tasuki group status` lists the groups")],
+};
+const RESOURCE: Known =
+    Known { command: "clprsc", flags: &["-s=", "-t=", "-n=", "-v=", "-h=", "-f", "--apito="], instead: &[] };
+
+pub(super) async fn group(context: &Context, words: &[String]) -> Result<ExitCode, AppError> {
+    let given = GROUP.read(words)?;
+    let verb = given.one_of("clpgrp", &["-s", "-t", "-m", "-n"])?;
+    let named = given.value(verb).or(given.rest.first().map(String::as_str)).map(GroupName::new);
+    let to = given.value("-a").or(given.value("-h")).map(ServerName::new);
+    let client = context.connect().await?;
+    let goals: Vec<(GroupName, Goal)> = match (verb, named) {
+        ("-m" | "-n", None) => {
+            return Err(AppError::Invalid(format!("clpgrp {verb} needs the name of a group")));
+        }
+        ("-n", Some(group)) => {
+            let server = client.group_status(group).await?.server;
+            context
+                .out
+                .show(&server, |server| server.as_ref().map_or("None", ServerName::as_str).to_owned())?;
+            return Ok(ExitCode::SUCCESS);
+        }
+        ("-m", Some(group)) => {
+            let not_on = client.group_status(group.clone()).await?.server;
+            client.group_move(group.clone(), to.clone(), given.has("-f"), String::new()).await?;
+            vec![(group, Goal::Online { on: to, not_on })]
+        }
+        ("-s", named) => {
+            let groups = match named {
+                Some(group) => vec![group],
+                None => {
+                    let groups = client.group_list().await?.into_iter();
+                    let idle = groups.filter(|one| one.server.is_none() || one.state == GroupState::Error);
+                    idle.map(|one| one.name).collect()
+                }
+            };
+            for group in &groups {
+                client.group_start(group.clone(), to.clone(), String::new()).await?;
+            }
+            groups.into_iter().map(|group| (group, Goal::Online { on: to.clone(), not_on: None })).collect()
+        }
+        (_, Some(group)) => {
+            client.group_stop(group.clone(), given.has("-f"), String::new()).await?;
+            vec![(group, Goal::Offline)]
+        }
+        (_, None) => {
+            let groups = client.group_list().await?.into_iter();
+            let wanted = groups.filter(|one| one.target == Target::Online || one.server.is_some());
+            let groups: Vec<GroupName> = wanted.map(|one| one.name).collect();
+            // Force the stop: dependent groups are to stop as well.
+            for group in &groups {
+                if client.group_status(group.clone()).await?.target == Target::Online {
+                    client.group_stop(group.clone(), true, String::new()).await?;
+                }
+            }
+            groups.into_iter().map(|group| (group, Goal::Offline)).collect()
+        }
+    };
+    await_all(context, &goals, "`clpstat -g` shows it").await
+}
+
+pub(super) async fn resource(context: &Context, words: &[String]) -> Result<ExitCode, AppError> {
+    let given = RESOURCE.read(words)?;
+    let verb = given.one_of("clprsc", &["-s", "-t", "-n", "-v"])?;
+    let name = ResourceName::new(given.value(verb).unwrap_or_default());
+    let on = given.value("-h").map(ServerName::new);
+    let client = context.connect().await?;
+    let goal = match verb {
+        "-s" | "-t" => verb == "-s",
+        _ => {
+            let views = client.resource_status(Some(name)).await?;
+            context.out.show(&views, |views| {
+                let instances = views.iter().flat_map(|view| &view.instances);
+                let words = instances.map(|one| match (&one.server, verb) {
+                    (Some(server), "-n") if one.state.word() != "OFFLINE" => server.to_string(),
+                    (_, "-n") => "None".to_owned(),
+                    _ => match one.state.word() {
+                        "ONLINE" | "INTERMEDIATE" => "Online".to_owned(),
+                        "OFFLINE" => "Offline".to_owned(),
+                        _ => "Unknown".to_owned(),
+                    },
+                });
+                words.collect::<Vec<_>>().join("\n")
+            })?;
+            return Ok(ExitCode::SUCCESS);
+        }
+    };
+    let acted = match goal {
+        true => client.resource_start(name, on.clone()).await?,
+        false => client.resource_stop(name, on.clone(), given.has("-f")).await?,
+    };
+    let goal = |acted: &Acted| match goal {
+        true => (acted.unit.clone(), Goal::Online { on: on.clone(), not_on: None }),
+        false => (acted.unit.clone(), Goal::Offline),
+    };
+    let goals: Vec<(GroupName, Goal)> =
+        acted.iter().filter(|acted| acted.waits_for.is_none()).map(goal).collect();
+    await_all(context, &goals, "`clpstat` shows it").await
+}
+
+async fn await_all(context: &Context, goals: &[(GroupName, Goal)], hint: &str) -> Result<ExitCode, AppError> {
+    if each(context, goals, None, hint).await?.is_none() {
+        return Ok(interrupted());
+    }
+    succeeded(context)?;
+    Ok(ExitCode::SUCCESS)
+}

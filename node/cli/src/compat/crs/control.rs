@@ -1,0 +1,393 @@
+//! `crsctl`: dispatch, and the resource commands. The commands for a server's own stack are in `stack`.
+
+use std::{collections::BTreeSet, fs, process::ExitCode};
+
+use tasuki_app::{
+    AppError,
+    resources::{Acted, view::ResourceView},
+    status::GroupStatus,
+};
+use tasuki_core::{
+    ids::{GroupName, ResourceName, ServerName},
+    registry::state::{GroupState, Target},
+};
+use tasuki_render::resources;
+use tasuki_rpc::client::Client;
+
+use super::{
+    Does,
+    filter::Filter,
+    follow, instead, stack,
+    words::{Given, Known},
+};
+use crate::{
+    Context,
+    config::show_push,
+    plan::{self, PlaceArg, PlanArgs},
+    pool::{self, PoolVerb},
+    type_::{self, TypeVerb},
+};
+
+const STATUS: Known = Known {
+    command: "crsctl status resource",
+    flags: &["-t", "-v", "-f", "-w=", "-n=", "-init"],
+    instead: &[
+        ("-p", "`tasuki config show` prints how every resource is configured"),
+        ("-g", "omit it: an unknown resource is an error"),
+        ("-e", "`tasuki explain NAME` explains its placement"),
+        ("-k", "`tasuki resource status NAME --format full` shows each instance"),
+    ],
+};
+const ACT: Known = Known {
+    command: "crsctl start|stop|relocate resource",
+    flags: &["-all", "-w=", "-n=", "-s=", "-f", "-i", "-init"],
+    instead: &[
+        ("-env", "set the resource's attributes instead: `crsctl modify resource NAME -attr ...`"),
+        ("-k", "name the server of the instance with -n, or -s for relocate"),
+    ],
+};
+const EDIT: Known = Known {
+    command: "crsctl add|modify|delete resource",
+    flags: &["-type=", "-attr=", "-file=", "-f", "-i", "-init"],
+    instead: &[("-delete", "an empty value resets an attribute to its type's default: -attr \"NAME=\"")],
+};
+const EVAL: Known = Known { command: "crsctl eval", flags: &["-n=", "-s=", "-f"], instead: &[] };
+/// The supported verbs of `crsctl`.
+const VERBS: &str =
+    "status, start, stop, relocate, add, modify, delete, enable, disable, check, query, get, eval";
+const PARTS: &str = "the guard restarts each component automatically; `systemctl restart tasuki` restarts all, and moves this \
+                     server's groups";
+
+pub(super) async fn perform(context: &Context, words: &[String]) -> Result<ExitCode, AppError> {
+    let word = |at: usize| words.get(at).map_or("", String::as_str);
+    let rest = words.get(2..).unwrap_or_default();
+    match (word(0), word(1)) {
+        ("status" | "stat", "resource" | "res") => status(context, rest).await?,
+        ("status" | "stat", "type") => type_::perform(context, TypeVerb::List).await?,
+        ("status" | "stat", "serverpool" | "srvpool") => {
+            pool::perform(context, PoolVerb::Status { name: rest.first().cloned() }).await?;
+        }
+        ("status" | "stat", "server") => stack::servers(context).await?,
+        ("start", "resource" | "res") => return act(context, Does::Start, rest).await,
+        ("stop", "resource" | "res") => return act(context, Does::Stop, rest).await,
+        ("relocate", "resource" | "res") => return act(context, Does::Relocate, rest).await,
+        ("add", "resource" | "res") => add(context, rest).await?,
+        ("modify", "resource" | "res") => modify(context, rest).await?,
+        ("delete", "resource" | "res") => delete(context, rest).await?,
+        ("enable" | "disable", "resource" | "res") => enable(context, word(0) == "enable", rest).await?,
+        ("enable" | "disable", "crs" | "has") => {
+            let remedy = format!("`systemctl {} tasuki` controls whether it starts at boot", word(0));
+            return Err(instead(&format!("crsctl {} {}", word(0), word(1)), &remedy));
+        }
+        ("eval", what) => eval(context, what, rest).await?,
+        ("start", "cluster" | "crs" | "has") => return stack::start(context, rest).await,
+        ("stop", "cluster" | "crs" | "has") => return stack::stop(context, rest).await,
+        ("check", what) => return stack::check(context, what, rest).await,
+        ("query", what) => stack::query(context, what, rest).await?,
+        ("get", "css") => stack::time(context, rest).await?,
+        ("set" | "unset", "css") => {
+            let remedy = "change `detect` in [cluster], from which all timeouts derive, or `disk_timeout` in [votes], and push \
+                          the file; `tasuki cluster times` shows them";
+            return Err(instead(&words.join(" "), remedy));
+        }
+        ("add" | "modify" | "delete", "type") => {
+            return Err(instead(&words.join(" "), "`tasuki type add` and `tasuki type delete` do it"));
+        }
+        ("add" | "modify" | "delete", "serverpool" | "srvpool") => {
+            return Err(instead(&words.join(" "), "`tasuki pool add`, `modify` and `delete` do it"));
+        }
+        ("delete", "node") => {
+            return Err(instead(&words.join(" "), "`tasuki server remove SERVER` removes a server"));
+        }
+        ("pin" | "unpin" | "replace" | "lsmodules" | "debug" | "getperm" | "setperm" | "request", _) => {
+            return Err(instead(&words.join(" "), "`tasuki --help` lists the available commands"));
+        }
+        _ => {
+            let said = words.join(" ");
+            return Err(AppError::Invalid(format!("crsctl does not know {said:?}; it knows {VERBS}")));
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn status(context: &Context, words: &[String]) -> Result<(), AppError> {
+    let given = STATUS.read(words)?;
+    let filter = given.value("-w").map(Filter::read).transpose()?;
+    let mut views = if given.has("-init") { stack::parts(context).await? } else { Vec::new() };
+    if given.has("-init") {
+        views
+            .retain(|view| given.rest.is_empty() || given.rest.iter().any(|name| name == view.name.as_str()));
+    } else {
+        let client = context.connect().await?;
+        for name in &given.rest {
+            views.extend(client.resource_status(Some(ResourceName::new(name.as_str()))).await?);
+        }
+        if given.rest.is_empty() {
+            views = client.resource_status(None).await?;
+        }
+    }
+    views.retain(|view| filter.as_ref().is_none_or(|filter| filter.takes(view)));
+    if let Some(server) = given.value("-n") {
+        for view in &mut views {
+            view.instances.retain(|one| one.server.as_ref().is_some_and(|on| on.as_str() == server));
+        }
+        views.retain(|view| !view.instances.is_empty());
+    }
+    let form = if given.has("-t") {
+        resources::table
+    } else if given.has("-v") || given.has("-f") {
+        resources::full
+    } else {
+        resources::list
+    };
+    context.out.show(&views, |views| form(views))
+}
+
+/// The resources that are named, or selected with `-w`.
+async fn chosen(client: &Client, given: &Given) -> Result<Vec<ResourceName>, AppError> {
+    let Some(filter) = given.value("-w").map(Filter::read).transpose()? else {
+        return match given.rest.is_empty() {
+            true => Err(AppError::Invalid("name a resource, or use -all".to_owned())),
+            false => Ok(given.rest.iter().map(|name| ResourceName::new(name.as_str())).collect()),
+        };
+    };
+    let views: Vec<ResourceView> = client.resource_status(None).await?;
+    Ok(views.into_iter().filter(|view| filter.takes(view)).map(|view| view.name).collect())
+}
+
+async fn act(context: &Context, does: Does, words: &[String]) -> Result<ExitCode, AppError> {
+    let given = ACT.read(words)?;
+    if given.has("-init") {
+        return Err(instead("-init", PARTS));
+    }
+    let client = context.connect().await?;
+    let (on, force) = (given.value("-n"), given.has("-f"));
+    if given.has("-all") && does != Does::Relocate {
+        let acted = all(&client, does, on).await?;
+        return follow(context, &client, does, None, acted, on).await;
+    }
+    let to = on.map(ServerName::new);
+    for name in chosen(&client, &given).await? {
+        let acted = match does {
+            Does::Start => client.resource_start(name.clone(), to.clone()).await?,
+            Does::Stop => client.resource_stop(name.clone(), to.clone(), force).await?,
+            Does::Relocate => {
+                let from = given.value("-s").map(ServerName::new);
+                client.resource_relocate(name.clone(), from, to.clone(), force).await?
+            }
+        };
+        let on = on.filter(|_| does != Does::Stop);
+        let done = follow(context, &client, does, Some(name.as_str()), acted, on).await?;
+        if done != ExitCode::SUCCESS {
+            return Ok(done);
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Starts or stops everything, including groups.
+async fn all(client: &Client, does: Does, on: Option<&str>) -> Result<Vec<Acted>, AppError> {
+    let on = on.map(ServerName::new);
+    let mut acted = Vec::new();
+    let is_meant = |group: &GroupStatus| match does {
+        Does::Start => group.server.is_none() || group.state == GroupState::Error,
+        _ => group.target == Target::Online && (on.is_none() || group.server == on),
+    };
+    let groups: Vec<GroupName> =
+        client.cluster_status().await?.groups.into_iter().filter(is_meant).map(|group| group.name).collect();
+    for unit in groups {
+        let from = client.group_status(unit.clone()).await?;
+        let accepted = match does {
+            Does::Start => client.group_start(unit.clone(), on.clone(), String::new()).await?,
+            // Dependents have already stopped with their dependencies.
+            _ if from.target == Target::Offline => continue,
+            _ => client.group_stop(unit.clone(), true, String::new()).await?,
+        };
+        acted.push(Acted { unit, revision: accepted.revision, from: from.server, waits_for: None });
+    }
+    Ok(acted)
+}
+
+async fn add(context: &Context, words: &[String]) -> Result<(), AppError> {
+    let given = EDIT.read(words)?;
+    let [name] = given.rest.as_slice() else {
+        return Err(AppError::Invalid("crsctl add resource takes one name".to_owned()));
+    };
+    let Some(of) = given.value("-type") else {
+        return Err(AppError::Invalid(
+            "crsctl add resource needs -type; `crsctl status type` shows them".to_owned(),
+        ));
+    };
+    let mut attributes = attributes(&given)?;
+    let scripted = attributes.iter().any(|(name, _)| name == "action_script");
+    let of = match of {
+        "local_resource" if scripted => {
+            attributes.push(("cardinality".to_owned(), "uniform".to_owned()));
+            "script"
+        }
+        "cluster_resource" | "application" if scripted => "script",
+        of => of,
+    };
+    let client = context.connect().await?;
+    let push = client.resource_add(name.clone(), of.to_owned(), attributes, String::new(), false).await?;
+    show_push(context, &push)
+}
+
+async fn modify(context: &Context, words: &[String]) -> Result<(), AppError> {
+    let given = EDIT.read(words)?;
+    let ([name], attributes) = (given.rest.as_slice(), attributes(&given)?) else {
+        return Err(AppError::Invalid("crsctl modify resource takes one name".to_owned()));
+    };
+    if attributes.is_empty() {
+        return Err(AppError::Invalid("crsctl modify resource needs -attr \"NAME=VALUE\"".to_owned()));
+    }
+    let name = ResourceName::new(name.as_str());
+    show_push(context, &context.connect().await?.resource_modify(name, attributes, false).await?)
+}
+
+async fn delete(context: &Context, words: &[String]) -> Result<(), AppError> {
+    let given = EDIT.read(words)?;
+    let client = context.connect().await?;
+    for name in chosen(&client, &given).await? {
+        show_push(context, &client.resource_delete(name, false).await?)?;
+    }
+    Ok(())
+}
+
+async fn enable(context: &Context, enabled: bool, words: &[String]) -> Result<(), AppError> {
+    let given = EDIT.read(words)?;
+    let client = context.connect().await?;
+    for name in chosen(&client, &given).await? {
+        let push =
+            if enabled { client.resource_enable(name).await? } else { client.resource_disable(name).await? };
+        show_push(context, &push)?;
+    }
+    Ok(())
+}
+
+/// Collects attributes from `-attr "A=1,B=2"` and from `-file`, which has one per line.
+fn attributes(given: &Given) -> Result<Vec<(String, String)>, AppError> {
+    let mut texts = Vec::new();
+    if let Some(file) = given.value("-file") {
+        let text = fs::read_to_string(file).map_err(|error| AppError::File(format!("{file}: {error}")))?;
+        let lines = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
+        texts.extend(lines.map(str::to_owned));
+    }
+    texts.extend(given.value("-attr").into_iter().flat_map(apart));
+    texts.iter().map(|text| attribute(text)).collect()
+}
+
+/// Splits at commas outside brackets and quotes.
+fn apart(text: &str) -> Vec<String> {
+    let (mut parts, mut depth, mut quote) = (vec![String::new()], 0_usize, None);
+    for letter in text.chars() {
+        match letter {
+            '\'' | '"' if quote.is_none() => quote = Some(letter),
+            _ if quote == Some(letter) => quote = None,
+            '(' if quote.is_none() => depth += 1,
+            ')' if quote.is_none() => depth = depth.saturating_sub(1),
+            ',' if quote.is_none() && depth == 0 => {
+                parts.push(String::new());
+                continue;
+            }
+            _ => {}
+        }
+        if let Some(part) = parts.last_mut() {
+            part.push(letter);
+        }
+    }
+    parts.retain(|part| !part.trim().is_empty());
+    parts
+}
+
+/// Converts an Oracle attribute to Tasuki's form: lower-case names, durations with a unit, `true` and
+/// `false`.
+fn attribute(text: &str) -> Result<(String, String), AppError> {
+    let wrong = || AppError::Invalid(format!("{text:?} is not NAME=VALUE"));
+    let (name, value) = text.split_once('=').filter(|(name, _)| !name.trim().is_empty()).ok_or_else(wrong)?;
+    let (name, value) = (name.trim().to_lowercase(), value.trim().trim_matches(['\'', '"']));
+    let is_number = !value.is_empty() && value.bytes().all(|byte| byte.is_ascii_digit());
+    let is_time = ["_interval", "_timeout", "uptime_threshold"].iter().any(|end| name.ends_with(end));
+    Ok(match (name.as_str(), value) {
+        ("description", value) => ("comment".to_owned(), value.to_owned()),
+        ("enabled", "1") => (name, "true".to_owned()),
+        ("enabled", "0") => (name, "false".to_owned()),
+        (_, value) if is_time && is_number => {
+            let value = format!("{value}s");
+            (name, value)
+        }
+        (_, value) => {
+            let value = value.to_owned();
+            (name, value)
+        }
+    })
+}
+
+/// `crsctl eval`: simulates an action.
+async fn eval(context: &Context, verb: &str, words: &[String]) -> Result<(), AppError> {
+    let given = EVAL.read(words)?;
+    let mut supposed = PlanArgs {
+        server_down: Vec::new(),
+        server_up: Vec::new(),
+        standby: Vec::new(),
+        resume: Vec::new(),
+        cable_cut: Vec::new(),
+        moved: Vec::new(),
+        start: Vec::new(),
+        stop: Vec::new(),
+        apply: None,
+        matrix: false,
+        state: None,
+        save: None,
+    };
+    let wrong = || {
+        let said =
+            "crsctl eval takes start, stop or relocate resource NAME, and start, stop or delete server NAME";
+        AppError::Invalid(said.to_owned())
+    };
+    let [what, name] = given.rest.as_slice() else { return Err(wrong()) };
+    match (verb, what.as_str()) {
+        ("start", "server") => supposed.server_up.push(name.clone()),
+        ("stop" | "delete" | "fail", "server") => supposed.server_down.push(name.clone()),
+        ("start" | "stop" | "relocate", "resource" | "res") => {
+            let views =
+                context.connect().await?.resource_status(Some(ResourceName::new(name.as_str()))).await?;
+            // A set, so that several members of one group count once.
+            let units: BTreeSet<&GroupName> =
+                views.iter().flat_map(|view| &view.instances).map(|one| &one.unit).collect();
+            let server = given.value("-n").map(str::to_owned);
+            let place = |unit: &&GroupName| PlaceArg { group: unit.to_string(), server: server.clone() };
+            match verb {
+                "start" => supposed.start = units.iter().map(place).collect(),
+                "stop" => supposed.stop = units.iter().map(ToString::to_string).collect(),
+                _ => supposed.moved = units.iter().map(place).collect(),
+            }
+        }
+        _ => return Err(wrong()),
+    }
+    plan::perform(context, supposed).await
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn attributes_are_called_and_written_as_here() {
+        let text = "ACTION_SCRIPT=/opt/a.scr,CHECK_INTERVAL=30,START_DEPENDENCIES='hard(a,b) pullup(a)',ENABLED=0,\
+                    RESTART_ATTEMPTS=2,DESCRIPTION=\"one, two\",UPTIME_THRESHOLD=1h";
+        let read: Vec<(String, String)> = apart(text).iter().map(|one| attribute(one).unwrap()).collect();
+        let expected = [
+            ("action_script", "/opt/a.scr"),
+            ("check_interval", "30s"),
+            ("start_dependencies", "hard(a,b) pullup(a)"),
+            ("enabled", "false"),
+            ("restart_attempts", "2"),
+            ("comment", "one, two"),
+            ("uptime_threshold", "1h"),
+        ];
+        assert_eq!(read, expected.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        assert!(attribute("ENABLED").is_err() && attribute("=1").is_err());
+    }
+}

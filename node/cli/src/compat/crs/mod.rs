@@ -1,0 +1,78 @@
+//! The commands of Oracle Clusterware.
+
+mod control;
+mod filter;
+mod nodes;
+mod registry;
+mod services;
+mod stack;
+
+use std::process::ExitCode;
+
+use tasuki_app::{AppError, resources::Acted};
+use tasuki_rpc::client::{Client, Goal};
+
+use super::{instead, service, words};
+use crate::{Context, wait};
+
+pub(super) async fn perform(context: &Context, name: &str, words: &[String]) -> Result<ExitCode, AppError> {
+    match name {
+        "crsctl" => control::perform(context, words).await,
+        "srvctl" => services::perform(context, words).await,
+        "olsnodes" => nodes::servers(context, words).await,
+        "oifcfg" => nodes::networks(context, words).await,
+        "crs_stat" => Err(instead("crs_stat", "`crsctl status resource -t` shows every resource")),
+        "ocrconfig" => registry::config(context, words).await,
+        "ocrcheck" => registry::check(context, words).await,
+        _ => registry::dump(context, words).await,
+    }
+}
+
+/// An action on an instance.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Does {
+    Start,
+    Stop,
+    Relocate,
+}
+
+/// Waits for each instance, then prints the `CRS-nnnn` lines that scripts match.
+async fn follow(
+    context: &Context,
+    client: &Client,
+    does: Does,
+    resource: Option<&str>,
+    acted: Vec<Acted>,
+    to: Option<&str>,
+) -> Result<ExitCode, AppError> {
+    let goal = |one: &Acted| match does {
+        Does::Start => Goal::Online { on: to.map(Into::into), not_on: None },
+        Does::Stop => Goal::Offline,
+        Does::Relocate => Goal::Online { on: to.map(Into::into), not_on: one.from.clone() },
+    };
+    for later in &acted {
+        if let Some(server) = &later.waits_for {
+            context.out.say(&format!("{} starts when {server} is up", later.unit));
+        }
+    }
+    let now: Vec<&Acted> = acted.iter().filter(|one| one.waits_for.is_none()).collect();
+    let goals: Vec<_> = now.iter().map(|one| (one.unit.clone(), goal(one))).collect();
+    if wait::each(context, &goals, None, "`crsctl status resource -t` shows it").await?.is_none() {
+        return Ok(wait::interrupted());
+    }
+    let mut lines = Vec::new();
+    for one in now {
+        let resource = resource.unwrap_or(one.unit.as_str());
+        if let Some(from) = one.from.as_ref().filter(|_| does != Does::Start) {
+            lines.push(format!("CRS-2673: Attempting to stop '{resource}' on '{from}'"));
+            lines.push(format!("CRS-2677: Stop of '{resource}' on '{from}' succeeded"));
+        }
+        let at = client.group_status(one.unit.clone()).await?.server;
+        if let Some(at) = at.filter(|_| does != Does::Stop) {
+            lines.push(format!("CRS-2672: Attempting to start '{resource}' on '{at}'"));
+            lines.push(format!("CRS-2676: Start of '{resource}' on '{at}' succeeded"));
+        }
+    }
+    context.out.show(&acted, |_| lines.join("\n"))?;
+    Ok(ExitCode::SUCCESS)
+}

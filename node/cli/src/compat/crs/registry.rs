@@ -1,0 +1,152 @@
+//! `ocrconfig`, `ocrcheck` and `ocrdump`: the cluster registry, and with `-local` that of this server.
+
+use std::{
+    fs::OpenOptions, io::Write as _, os::unix::fs::OpenOptionsExt as _, path::PathBuf, process::ExitCode,
+};
+
+use tasuki_app::{
+    AppError,
+    local::{
+        backups::{Kind, kept},
+        registry::Backup,
+    },
+};
+
+use super::words::{Given, Known};
+use crate::{
+    Context, backup,
+    local::{self, LocalVerb},
+    registry::one,
+};
+
+const CONFIG: Known = Known {
+    command: "ocrconfig",
+    flags: &[
+        "-local",
+        "-showbackup?",
+        "-manualbackup",
+        "-export=",
+        "-import=",
+        "-restore=",
+        "-s=",
+        "-y|--yes",
+    ],
+    instead: &[
+        ("-add", "every server has a copy of the registry: `tasuki server add` adds a server"),
+        ("-delete", "every server has a copy of the registry: `tasuki server remove` removes a server"),
+        ("-replace", "a server that lost its copy restores it automatically"),
+        ("-repair", "a server that lost its copy restores it automatically"),
+        ("-upgrade", "the feature level rises automatically with the members: docs/upgrade.md"),
+        ("-downgrade", "TASUKI_HOLD_LEVEL holds it at an older level: docs/upgrade.md"),
+        ("-backuploc", "`ocrconfig -export FILE` writes a backup wherever you like"),
+    ],
+};
+
+const CHECK: Known = Known {
+    command: "ocrcheck",
+    flags: &["-local"],
+    instead: &[("-config", "`tasuki registry local show` shows the local registry's location")],
+};
+
+const DUMP: Known = Known {
+    command: "ocrdump",
+    flags: &["-local", "-stdout", "-keyname=", "-backupfile="],
+    instead: &[("-xml", "`tasuki registry list --json` gives machine-readable output")],
+};
+
+/// Oracle's default output file for `ocrdump`.
+const DUMP_FILE: &str = "OCRDUMPFILE";
+
+pub(super) async fn config(context: &Context, words: &[String]) -> Result<ExitCode, AppError> {
+    let given = CONFIG.read(words)?;
+    let verbs = ["-showbackup", "-manualbackup", "-export", "-import", "-restore"];
+    let verb = given.one_of("ocrconfig", &verbs)?;
+    let file = given.value(verb).map(PathBuf::from);
+    match (verb, file, given.has("-local")) {
+        ("-showbackup", _, true) => local::perform(context, LocalVerb::List)?,
+        ("-manualbackup", _, true) => local::perform(context, LocalVerb::Backup)?,
+        ("-import" | "-restore", Some(file), true) => local::perform(context, LocalVerb::Restore { file })?,
+        (_, _, true) => {
+            return Err(AppError::Invalid(format!(
+                "ocrconfig -local does not know {verb}: -manualbackup makes a backup"
+            )));
+        }
+        ("-showbackup", ..) => show(context, &given)?,
+        ("-manualbackup", ..) => {
+            backup::keep_one(context).await?;
+            show(context, &given)?;
+        }
+        ("-export", file, _) => backup::make(context, file).await?,
+        (_, Some(file), _) => backup::restore(context, &file, false, given.has("-y")).await?,
+        (_, None, _) => return Err(AppError::Invalid(format!("ocrconfig {verb} needs a file"))),
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Lists this server's backups, newest first.
+fn show(context: &Context, given: &Given) -> Result<(), AppError> {
+    let only = given.value("-showbackup");
+    let kind = match only {
+        None => None,
+        Some(word) => {
+            Some([Kind::Auto, Kind::Manual].into_iter().find(|kind| kind.word() == word).ok_or_else(
+                || AppError::Invalid(format!("ocrconfig -showbackup takes auto or manual, not {word}")),
+            )?)
+        }
+    };
+    let all = kept(&context.options.data)?;
+    let wanted = all.into_iter().filter(|one| kind.is_none_or(|kind| one.kind == kind));
+    let lines: Vec<Backup> = wanted
+        .map(|one| {
+            let at: String = one.origin.at.to_string().chars().take(19).collect();
+            Backup { host: one.origin.server, at: at.replace('-', "/").replace('T', " "), path: one.path }
+        })
+        .collect();
+    context.out.show(&lines, |lines| lines.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"))
+}
+
+pub(super) async fn check(context: &Context, words: &[String]) -> Result<ExitCode, AppError> {
+    if CHECK.read(words)?.has("-local") {
+        local::perform(context, LocalVerb::Check)?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    let status = context.connect().await?.cluster_status().await?;
+    context.out.show(&status, |status| {
+        let (revision, server) = (status.revision, &status.seen_from);
+        let (checked, whole) = match status.confirmed {
+            true => ("a majority of its copies confirms it", "succeeded"),
+            false => ("no majority of its copies can be reached", "failed"),
+        };
+        format!(
+            "Status of the cluster registry, as {server} has it:\n\trevision {revision}; {checked}\n\n\
+             \tCluster registry integrity check {whole}"
+        )
+    })?;
+    Ok(if status.confirmed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+pub(super) async fn dump(context: &Context, words: &[String]) -> Result<ExitCode, AppError> {
+    let given = DUMP.read(words)?;
+    if given.has("-local") {
+        local::perform(context, LocalVerb::Dump)?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    if let Some(file) = given.value("-backupfile") {
+        backup::dump(context, file.as_ref())?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    let below = given.value("-keyname").unwrap_or_default().to_owned();
+    let (items, _) = context.connect().await?.registry_list(below).await?;
+    let text = items.iter().map(one).collect::<Vec<_>>().join("\n\n");
+    if given.has("-stdout") {
+        context.out.text(&text)?;
+    } else {
+        let place = PathBuf::from(given.rest.first().map_or(DUMP_FILE, String::as_str));
+        // Mode 0600: an administrator's dump includes passwords.
+        let made = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&place);
+        let written = made.and_then(|mut file| writeln!(file, "{text}"));
+        written.map_err(|error| AppError::File(format!("{}: {error}", place.display())))?;
+        context.out.say(&format!("the registry is in {}", place.display()));
+    }
+    Ok(ExitCode::SUCCESS)
+}

@@ -1,0 +1,256 @@
+//! `srvctl`: addresses, listeners and services, selected by resource type. A member of a group moves with its
+//! group, as an address does with its listener.
+
+use std::process::ExitCode;
+
+use tasuki_app::{
+    AppError,
+    resources::view::{InstanceState, ResourceView},
+};
+use tasuki_core::{
+    config::{ClusterConfig, ResourceKind},
+    ids::{GroupName, ResourceName, ServerName},
+};
+use tasuki_rpc::client::{Client, Goal};
+
+use super::{
+    instead, nodes,
+    words::{Given, Known},
+};
+use crate::{
+    Context,
+    config::show_push,
+    pool::{self, PoolVerb},
+    wait,
+};
+
+const KNOWN: Known = Known {
+    command: "srvctl",
+    flags: &[
+        "-n|-node|-server=",
+        "-i|-scannumber|-vip=",
+        "-l|-listener=",
+        "-s|-service=",
+        "-d|-db=",
+        "-g|-serverpool=",
+        "-f|-force",
+        "-v|-verbose",
+    ],
+    instead: &[("-eval", "`tasuki plan` simulates a change"), ("-k", "a resource names its network itself")],
+};
+
+/// A kind of object that `srvctl` manages.
+struct Object {
+    /// Its name on the command line.
+    word: &'static str,
+    /// The resource type; `None` for a service, which may have any type.
+    of: Option<&'static str>,
+    /// The flag that selects one object.
+    by: &'static str,
+    /// The prefixes of its two status lines: whether it is enabled, and where it runs.
+    says: [&'static str; 2],
+}
+
+static OBJECTS: [Object; 6] = [
+    Object { word: "vip", of: Some("vip"), by: "-i", says: ["VIP", "VIP"] },
+    Object { word: "scan", of: Some("scan_vip"), by: "-i", says: ["SCAN VIP", "SCAN VIP"] },
+    Object {
+        word: "scan_listener",
+        of: Some("scan_listener"),
+        by: "-i",
+        says: ["SCAN Listener", "SCAN listener"],
+    },
+    Object { word: "listener", of: Some("listener"), by: "-l", says: ["Listener", "Listener"] },
+    Object { word: "network", of: Some("network"), by: "-l", says: ["Network", "Network"] },
+    Object { word: "service", of: None, by: "-s", says: ["Service", "Service"] },
+];
+
+pub(super) async fn perform(context: &Context, words: &[String]) -> Result<ExitCode, AppError> {
+    let word = |at: usize| words.get(at).map_or("", String::as_str);
+    let (verb, what, said) = (word(0), word(1), format!("srvctl {} {}", word(0), word(1)));
+    let given = || KNOWN.read(words.get(2..).unwrap_or_default());
+    if what == "srvpool" || what == "serverpool" {
+        let name = given()?.value("-g").map(str::to_owned);
+        return match verb {
+            "status" | "config" => {
+                pool::perform(context, PoolVerb::Status { name }).await.map(|()| ExitCode::SUCCESS)
+            }
+            _ => Err(instead(&said, "`tasuki pool add`, `modify` and `delete` do it")),
+        };
+    }
+    let Some(object) = OBJECTS.iter().find(|object| object.word == what) else {
+        let all = OBJECTS.iter().map(|object| object.word).collect::<Vec<_>>().join(", ");
+        let remedy = format!(
+            "it is an ordinary resource: `crsctl status resource -t` shows it; srvctl takes {all}, srvpool"
+        );
+        return Err(instead(&said, &remedy));
+    };
+    match verb {
+        "status" | "config" | "start" | "stop" | "relocate" | "enable" | "disable" => {}
+        "add" | "modify" | "remove" => {
+            let verb = if verb == "remove" { "delete" } else { verb };
+            let remedy =
+                format!("`crsctl {verb} resource NAME` does it; `tasuki type show TYPE` has the attributes");
+            return Err(instead(&said, &remedy));
+        }
+        _ => {
+            let verbs = "status, config, start, stop, relocate, enable, disable";
+            return Err(AppError::Invalid(format!("srvctl does not know {verb:?}; it knows {verbs}")));
+        }
+    }
+    let given = given()?;
+    let client = context.connect().await?;
+    let meant = object.meant(&client, &given).await?;
+    match verb {
+        "status" => {
+            context.out.show(&meant, |meant| {
+                meant.iter().map(|one| object.status(one)).collect::<Vec<_>>().join("\n")
+            })?;
+        }
+        "config" => {
+            let config = nodes::configuration(&client).await?;
+            context.out.show(&meant, |meant| {
+                meant.iter().map(|one| configured(&config, one)).collect::<Vec<_>>().join("\n")
+            })?;
+        }
+        "enable" | "disable" => {
+            for one in meant {
+                let push = match verb {
+                    "enable" => client.resource_enable(one.name).await?,
+                    _ => client.resource_disable(one.name).await?,
+                };
+                show_push(context, &push)?;
+            }
+        }
+        _ => return act(context, &client, verb, &meant, &given).await,
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+impl Object {
+    /// The selected resources, or all of this kind.
+    async fn meant(&self, client: &Client, given: &Given) -> Result<Vec<ResourceView>, AppError> {
+        if self.of.is_none() {
+            // A service is any resource, and has to be named.
+            let Some(name) = given.value(self.by) else {
+                return Err(AppError::Invalid(format!("srvctl needs {} and the name of a service", self.by)));
+            };
+            return client.resource_status(Some(ResourceName::new(name))).await;
+        }
+        let mut all = client.resource_status(None).await?;
+        all.retain(|view| Some(view.type_name.as_str()) == self.of);
+        if let (Some(server), "vip") = (given.value("-n"), self.word) {
+            let config = nodes::configuration(client).await?;
+            all.retain(|view| home(&config, &view.name).is_some_and(|home| home.as_str() == server));
+        }
+        if let (true, Some(of)) = (all.is_empty(), self.of) {
+            let whose = given.value("-n").map(|server| format!(" of {server}")).unwrap_or_default();
+            return Err(AppError::Invalid(format!(
+                "there is no {}{whose}; `crsctl add resource NAME -type {of}` makes one",
+                self.word
+            )));
+        }
+        let Some(asked) = given.value(self.by) else { return Ok(all) };
+        // Select by name, or by 1-based number.
+        let number = asked.parse::<usize>().ok().and_then(|number| number.checked_sub(1));
+        let found = match number.filter(|at| *at < all.len()) {
+            Some(at) => Some(all.swap_remove(at)),
+            None => all.into_iter().find(|view| view.name.as_str() == asked),
+        };
+        let none = || {
+            AppError::Invalid(format!(
+                "there is no {} {asked}; `srvctl status {}` shows them",
+                self.word, self.word
+            ))
+        };
+        found.map(|one| vec![one]).ok_or_else(none)
+    }
+
+    fn status(&self, view: &ResourceView) -> String {
+        let [enabled, runs] = self.says;
+        let word = if view.enabled { "enabled" } else { "disabled" };
+        let up = view.instances.iter().filter(|one| one.state != InstanceState::Offline);
+        let on: Vec<&str> = up.filter_map(|one| one.server.as_ref()).map(ServerName::as_str).collect();
+        let place = match (on.is_empty(), view.local || on.len() > 1) {
+            (true, _) => "is not running".to_owned(),
+            (false, true) => format!("is running on node(s): {}", on.join(",")),
+            (false, false) => format!("is running on node {}", on.join(",")),
+        };
+        format!("{enabled} {name} is {word}\n{runs} {name} {place}", name = view.name)
+    }
+}
+
+fn home<'a>(config: &'a ClusterConfig, name: &ResourceName) -> Option<&'a ServerName> {
+    match &config.resources.get(name)?.resource.kind {
+        ResourceKind::FloatingIp(address) => address.extras.home.as_ref(),
+        _ => None,
+    }
+}
+
+fn configured(config: &ClusterConfig, view: &ResourceView) -> String {
+    let members = || config.groups.values().find_map(|group| group.resources.get(&view.name));
+    let resource = config.resources.get(&view.name).map(|of| &of.resource).or_else(members);
+    let mut lines = vec![format!("Name: {}", view.name)];
+    match resource.map(|of| (&of.kind, &of.attributes)) {
+        Some((ResourceKind::Exec(program), attributes)) => {
+            lines.push(format!("Owner: {}", program.user.as_deref().unwrap_or("root")));
+            lines.push(format!("Home: {}", program.start.first().map_or("", String::as_str)));
+            let port = attributes.get("port").cloned();
+            let port =
+                port.or_else(|| Some(config.resources.get(&view.name)?.attributes.get("port")?.to_string()));
+            lines.extend(port.map(|port| format!("End points: TCP:{port}")));
+        }
+        Some((ResourceKind::FloatingIp(address), _)) => lines.push(format!("Address: {}", address.address)),
+        _ => {}
+    }
+    lines.join("\n")
+}
+
+/// Starts, stops or relocates. Like Oracle's, these commands print nothing on success.
+async fn act(
+    context: &Context,
+    client: &Client,
+    verb: &str,
+    meant: &[ResourceView],
+    given: &Given,
+) -> Result<ExitCode, AppError> {
+    let (on, force) = (given.value("-n").map(ServerName::new), given.has("-f"));
+    let mut goals: Vec<(GroupName, Goal)> = Vec::new();
+    for view in meant {
+        let online = |from: Option<ServerName>| Goal::Online { on: on.clone(), not_on: from };
+        let Some(group) = view.group.clone() else {
+            let name = view.name.clone();
+            let acted = match verb {
+                "start" => client.resource_start(name, on.clone()).await?,
+                "stop" => client.resource_stop(name, on.clone(), force).await?,
+                _ => client.resource_relocate(name, None, on.clone(), force).await?,
+            };
+            goals.extend(acted.into_iter().filter(|one| one.waits_for.is_none()).map(|one| match verb {
+                "start" => (one.unit, online(None)),
+                "stop" => (one.unit, Goal::Offline),
+                _ => (one.unit, online(one.from)),
+            }));
+            continue;
+        };
+        let from = client.group_status(group.clone()).await?.server;
+        let goal = match verb {
+            "start" => {
+                client.group_start(group.clone(), on.clone(), String::new()).await?;
+                online(None)
+            }
+            "stop" => {
+                client.group_stop(group.clone(), force, String::new()).await?;
+                Goal::Offline
+            }
+            _ => {
+                client.group_move(group.clone(), on.clone(), force, String::new()).await?;
+                online(from)
+            }
+        };
+        goals.push((group, goal));
+    }
+    match wait::each(context, &goals, None, "`crsctl status resource -t` shows it").await? {
+        Some(_) => Ok(ExitCode::SUCCESS),
+        None => Ok(wait::interrupted()),
+    }
+}

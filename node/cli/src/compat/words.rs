@@ -1,0 +1,182 @@
+//! The argument parser of the compatibility commands, which have single-dash long options and optional
+//! values.
+
+use tasuki_app::AppError;
+
+use super::instead;
+
+/// The options that a command accepts.
+pub(super) struct Known {
+    pub command: &'static str,
+    /// `-f|--force` takes no value, `-h=` requires one, and `-a?` takes an optional one.
+    pub flags: &'static [&'static str],
+    /// Unsupported flags, each with its replacement.
+    pub instead: &'static [(&'static str, &'static str)],
+}
+
+/// Parsed arguments.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Given {
+    flags: Vec<(&'static str, Option<String>)>,
+    /// Positional arguments.
+    pub rest: Vec<String>,
+}
+
+/// Whether a flag takes a value.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Follows {
+    Nothing,
+    Perhaps,
+    Value,
+}
+
+impl Known {
+    /// Parses the arguments.
+    ///
+    /// # Errors
+    /// On an unknown flag, or a missing value.
+    pub fn read(&self, words: &[String]) -> Result<Given, AppError> {
+        let mut given = Given::default();
+        let mut words = words.iter().peekable();
+        while let Some(word) = words.next() {
+            if !word.starts_with('-') || word == "-" {
+                given.rest.push(word.clone());
+                continue;
+            }
+            if let Some((flag, follows)) = self.find(word) {
+                let next_is_value = words.peek().is_some_and(|next| !next.starts_with('-'));
+                let value = match follows {
+                    Follows::Nothing => None,
+                    Follows::Perhaps if !next_is_value => None,
+                    _ => words.next().cloned(),
+                };
+                if value.is_none() && follows == Follows::Value {
+                    return Err(AppError::Invalid(format!("{} {word} needs a value", self.command)));
+                }
+                given.flags.push((flag, value));
+            } else if let Some(letters) = self.letters(word) {
+                given.flags.extend(letters.into_iter().map(|flag| (flag, None)));
+            } else {
+                return Err(self.unknown(word));
+            }
+        }
+        Ok(given)
+    }
+
+    fn find(&self, word: &str) -> Option<(&'static str, Follows)> {
+        self.flags.iter().find_map(|flag| {
+            let (names, follows) = match (flag.strip_suffix('='), flag.strip_suffix('?')) {
+                (Some(names), _) => (names, Follows::Value),
+                (None, Some(names)) => (names, Follows::Perhaps),
+                (None, None) => (*flag, Follows::Nothing),
+            };
+            let first = names.split('|').next()?;
+            names.split('|').any(|name| name == word).then_some((first, follows))
+        })
+    }
+
+    /// Splits combined one-letter flags: `-sa`.
+    fn letters(&self, word: &str) -> Option<Vec<&'static str>> {
+        let letters = word.strip_prefix('-').filter(|letters| !letters.starts_with('-'))?;
+        let flag = |letter: char| {
+            let (flag, follows) = self.find(&format!("-{letter}"))?;
+            (follows != Follows::Value).then_some(flag)
+        };
+        letters.chars().map(flag).collect()
+    }
+
+    fn unknown(&self, word: &str) -> AppError {
+        let command = self.command;
+        if let Some((_, remedy)) = self.instead.iter().find(|(flag, _)| *flag == word) {
+            return instead(&format!("{command} {word}"), remedy);
+        }
+        let known: Vec<&str> = self.flags.iter().map(|flag| flag.trim_end_matches(['=', '?'])).collect();
+        AppError::Invalid(format!("{command} does not know {word}; it knows {}", known.join(", ")))
+    }
+}
+
+impl Given {
+    /// Whether a flag, by its first name, is given.
+    pub fn has(&self, flag: &str) -> bool {
+        self.flags.iter().any(|(given, _)| *given == flag)
+    }
+
+    /// A flag's value.
+    pub fn value(&self, flag: &str) -> Option<&str> {
+        self.flags.iter().find(|(given, _)| *given == flag)?.1.as_deref()
+    }
+
+    /// All values of a repeatable flag.
+    pub fn values(&self, flag: &str) -> impl Iterator<Item = &str> {
+        self.flags.iter().filter(move |(given, _)| *given == flag).filter_map(|(_, value)| value.as_deref())
+    }
+
+    /// The one flag of `flags` that is given.
+    ///
+    /// # Errors
+    /// When none or several are given.
+    pub fn one_of(&self, command: &str, flags: &[&'static str]) -> Result<&'static str, AppError> {
+        let given: Vec<&'static str> = flags.iter().copied().filter(|flag| self.has(flag)).collect();
+        match given.as_slice() {
+            [one] => Ok(*one),
+            _ => Err(AppError::Invalid(format!("{command} takes one of {}", flags.join(", ")))),
+        }
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    const KNOWN: Known = Known {
+        command: "clpgrp",
+        flags: &["-s?", "-t?", "-h=", "-f|--force", "-all", "-a"],
+        instead: &[("--sync", "leave it out")],
+    };
+
+    fn read(line: &str) -> Result<Given, AppError> {
+        KNOWN.read(&line.split(' ').map(str::to_owned).collect::<Vec<_>>())
+    }
+
+    #[test]
+    fn values_belong_to_the_flag_before_them() {
+        let given = read("-s web -h lala --force more").unwrap();
+        assert_eq!(
+            (given.value("-s"), given.value("-h"), given.has("-f")),
+            (Some("web"), Some("lala"), true)
+        );
+        assert_eq!(given.rest, ["more"]);
+        let given = read("-s -f").unwrap();
+        assert!(given.has("-s") && given.value("-s").is_none() && given.has("-f"));
+    }
+
+    #[test]
+    fn letters_may_stand_together_unless_they_are_a_word() {
+        let given = read("-sa").unwrap();
+        assert!(given.has("-s") && given.has("-a"));
+        let given = read("-all").unwrap();
+        assert!(given.has("-all") && !given.has("-a"));
+    }
+
+    #[test]
+    fn what_is_not_known_is_named_with_what_is() {
+        let said = |line: &str| read(line).unwrap_err().to_string();
+        assert_eq!(said("-x"), "clpgrp does not know -x; it knows -s, -t, -h, -f|--force, -all, -a");
+        assert_eq!(said("-s web -h"), "clpgrp -h needs a value");
+        let other = read("--sync").unwrap_err();
+        assert_eq!(
+            (other.to_string().as_str(), other.remedy()),
+            ("`clpgrp --sync` is not supported", "leave it out")
+        );
+    }
+
+    #[test]
+    fn one_thing_is_done_at_a_time() {
+        assert_eq!(read("-s web").unwrap().one_of("clpgrp", &["-s", "-t"]).unwrap(), "-s");
+        for wrong in ["-s web -t web", "-f"] {
+            let error = read(wrong).unwrap().one_of("clpgrp", &["-s", "-t"]).unwrap_err();
+            assert_eq!(error.to_string(), "clpgrp takes one of -s, -t");
+        }
+    }
+}

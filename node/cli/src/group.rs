@@ -1,0 +1,125 @@
+//! `tasuki group start | stop | move | status | reset`
+
+use std::process::ExitCode;
+
+use clap::Subcommand;
+use tasuki_app::{AppError, wall_now};
+use tasuki_core::ids::{GroupName, ServerName};
+use tasuki_rpc::client::{Client, Goal};
+
+use super::{Context, args::Waiting, cluster::accepted_as, wait};
+/// `tasuki group …`
+#[derive(Debug, Subcommand)]
+pub enum GroupVerb {
+    /// Start a group
+    Start {
+        /// The group
+        group: String,
+        /// Server to start it on (default: the best one)
+        #[arg(long, value_name = "SERVER")]
+        on: Option<String>,
+        /// Reason to record in the history
+        #[arg(long, value_name = "TEXT")]
+        because: Option<String>,
+        /// How long to wait for it.
+        #[command(flatten)]
+        wait: Waiting,
+    },
+    /// Stop a group
+    Stop {
+        /// The group
+        group: String,
+        /// Proceed even if this stops dependent groups or resources
+        #[arg(long)]
+        force: bool,
+        /// Reason to record in the history
+        #[arg(long, value_name = "TEXT")]
+        because: Option<String>,
+        /// How long to wait for it.
+        #[command(flatten)]
+        wait: Waiting,
+    },
+    /// Move a group to another server (switchover)
+    Move {
+        /// The group
+        group: String,
+        /// Server to move it to (default: the next allowed one)
+        #[arg(long, value_name = "SERVER")]
+        to: Option<String>,
+        /// Proceed even if this stops dependent groups or resources
+        #[arg(long)]
+        force: bool,
+        /// Reason to record in the history
+        #[arg(long, value_name = "TEXT")]
+        because: Option<String>,
+        /// How long to wait for it.
+        #[command(flatten)]
+        wait: Waiting,
+    },
+    /// Show where groups run and since when, with their resources
+    #[command(visible_alias = "list")]
+    Status {
+        /// Only this group
+        group: Option<String>,
+    },
+    /// Reset a group's failure counters
+    Reset {
+        /// The group
+        group: String,
+    },
+}
+
+pub(super) async fn perform(context: &Context, verb: GroupVerb) -> Result<ExitCode, AppError> {
+    let client = context.connect().await?;
+    let (accepted, group, goal, waiting) = match verb {
+        GroupVerb::Start { group, on, because, wait } => {
+            let (group, on) = (GroupName::new(group), on.map(ServerName::new));
+            let started = client.group_start(group.clone(), on.clone(), because.unwrap_or_default()).await?;
+            (started, group, Goal::Online { on, not_on: None }, wait)
+        }
+        GroupVerb::Stop { group, force, because, wait } => {
+            let group = GroupName::new(group);
+            let stopped = client.group_stop(group.clone(), force, because.unwrap_or_default()).await?;
+            (stopped, group, Goal::Offline, wait)
+        }
+        GroupVerb::Move { group, to, force, because, wait } => {
+            let (group, on) = (GroupName::new(group), to.map(ServerName::new));
+            let not_on = client.group_status(group.clone()).await?.server;
+            let because = because.unwrap_or_default();
+            let moved = client.group_move(group.clone(), on.clone(), force, because).await?;
+            (moved, group, Goal::Online { on, not_on }, wait)
+        }
+        GroupVerb::Status { group } => {
+            status(context, &client, group).await?;
+            return Ok(ExitCode::SUCCESS);
+        }
+        GroupVerb::Reset { group } => {
+            let accepted = client.group_reset(GroupName::new(group.as_str())).await?;
+            accepted_as(context, accepted, &format!("failure counters of {group} were reset"))?;
+            return Ok(ExitCode::SUCCESS);
+        }
+    };
+    if waiting.no_wait {
+        accepted_as(context, accepted, &format!("{group}: accepted"))?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    wait::until(context, group, goal, waiting.timeout).await
+}
+
+async fn status(context: &Context, client: &Client, group: Option<String>) -> Result<(), AppError> {
+    let color = context.out.color;
+    if let Some(group) = group {
+        let group = client.group_status(GroupName::new(group)).await?;
+        return context.out.show(&group, |group| tasuki_render::group(group, wall_now(), color));
+    }
+    context.out.show(&client.group_list().await?, |groups| {
+        if groups.is_empty() {
+            return "no groups are configured".to_owned();
+        }
+        groups
+            .iter()
+            .map(|group| tasuki_render::group(group, wall_now(), color))
+            .collect::<Vec<_>>()
+            .join("\n")
+    })
+}

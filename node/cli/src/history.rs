@@ -1,0 +1,130 @@
+//! `tasuki history [NAME]`
+
+use std::io::{self, IsTerminal as _};
+
+use clap::Args;
+use serde::{Deserialize as _, Serialize, Serializer, ser::Error as _};
+use serde_json::Value;
+use tasuki_app::{AppError, registry::HISTORY_SHOWN, wall_now};
+use tasuki_core::registry::{Change, Key, state::HISTORY_LIMIT};
+pub use tasuki_render::spans::Since;
+use tasuki_render::{spans::since, words};
+
+use super::{
+    Context,
+    output::{Cell, Style, table},
+};
+
+/// `tasuki history …`
+#[derive(Clone, Debug, Args)]
+pub struct HistoryArgs {
+    /// Only changes to this server, group, instance, resource, pool, type or monitor
+    name: Option<String>,
+    /// Maximum number of changes (default: 50; with --since, all)
+    #[arg(long, short = 'n', value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
+    limit: Option<u32>,
+    /// Only changes since WHEN: a duration before now, like 12h, or a time, like "2026-11-22 23:00" (UTC)
+    #[arg(long, value_name = "WHEN", value_parser = since)]
+    since: Option<Since>,
+}
+
+pub(super) async fn perform(context: &Context, arguments: HistoryArgs) -> Result<(), AppError> {
+    let HistoryArgs { name, limit, since } = arguments;
+    let limit = limit.and_then(|limit| usize::try_from(limit).ok());
+    let shown = limit.unwrap_or(if since.is_some() { HISTORY_LIMIT } else { HISTORY_SHOWN });
+    // Scripts that read the table get every change in its stored wording.
+    let people = !context.out.json && io::stdout().is_terminal();
+    // Changes that are hidden on a terminal do not count towards the limit.
+    let asked = if people || since.is_some() { HISTORY_LIMIT } else { shown };
+    let mut changes = context.connect().await?.registry_history(String::new(), Some(asked), name).await?;
+    let now = wall_now();
+    if let Some(since) = &since {
+        if changes.len() >= HISTORY_LIMIT && changes.first().is_some_and(|first| since.covers(first.at, now))
+        {
+            context.out.say("earlier changes are no longer kept");
+        }
+        changes.retain(|change| since.covers(change.at, now));
+    }
+    if people {
+        changes.retain(|change| !words::is_passing(change));
+    }
+    changes.drain(..changes.len().saturating_sub(shown));
+    context.out.show(&WithPaths(&changes), |WithPaths(changes)| match changes.is_empty() {
+        true => "no changes".to_owned(),
+        false if people => render(changes, context.out.color),
+        false => kept(changes, context.out.color),
+    })
+}
+
+/// Serializes changes with an extra `paths` field, which gives `keys` as `tasuki registry list` names them.
+pub(super) struct WithPaths<'a, T>(pub &'a T);
+
+impl<T: Serialize> Serialize for WithPaths<'_, T> {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        let mut value = serde_json::to_value(self.0).map_err(S::Error::custom)?;
+        add_paths(&mut value);
+        value.serialize(to)
+    }
+}
+
+fn add_paths(value: &mut Value) {
+    match value {
+        Value::Array(list) => list.iter_mut().for_each(add_paths),
+        Value::Object(entries) => {
+            entries.values_mut().for_each(add_paths);
+            let keys = entries.get("keys").filter(|_| entries.contains_key("revision"));
+            if let Some(keys) = keys.and_then(|keys| Vec::<Key>::deserialize(keys).ok()) {
+                entries.insert("paths".to_owned(), keys.iter().map(ToString::to_string).collect());
+            }
+        }
+        _ => {}
+    }
+}
+
+/// Renders one row per change, reworded for people.
+#[must_use]
+pub fn render(changes: &[Change], color: bool) -> String {
+    kept(&words::changes(changes), color)
+}
+
+fn kept(changes: &[Change], color: bool) -> String {
+    let rows: Vec<Vec<Cell>> = changes
+        .iter()
+        .map(|change| {
+            vec![
+                change.revision.to_string().into(),
+                change.at.to_string().into(),
+                Cell::new(&change.author, Style::Dim),
+                change.what.as_str().into(),
+                change.reason.clone().unwrap_or_default().into(),
+            ]
+        })
+        .collect();
+    table(&["REVISION", "TIME", "AUTHOR", "CHANGE", "REASON"], &rows, color)
+}
+
+#[cfg(test)]
+mod tests {
+    use tasuki_core::{ids::Revision, registry::Author};
+
+    use tasuki_core::time::WallTime;
+
+    use super::*;
+
+    #[test]
+    fn programs_get_the_paths_of_what_changed_beside_its_names() {
+        let change = Change {
+            revision: Revision(7),
+            author: Author::Operator("aoi".into()),
+            at: WallTime(1),
+            what: "stop web".to_owned(),
+            reason: None,
+            keys: vec![Key::Target("web".into()), Key::Settings],
+        };
+        let before = serde_json::to_value(&change).unwrap_or_default();
+        let mut now = serde_json::to_value(WithPaths(&vec![change])).unwrap_or_default();
+        let paths = now[0].as_object_mut().and_then(|change| change.remove("paths"));
+        assert_eq!(paths, Some(serde_json::json!(["groups/web/target", "cluster/settings"])));
+        assert_eq!(now[0], before, "all else stays");
+    }
+}

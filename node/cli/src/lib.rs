@@ -1,0 +1,186 @@
+//! The command line: `tasuki NOUN VERB`, one file per noun. Data goes to stdout, messages to stderr.
+//!
+//! It has no cluster logic of its own: it queries a node through [`Client`] and prints the result. Offline
+//! commands call the same functions as the node.
+
+mod alert;
+pub mod args;
+mod backup;
+mod certificate;
+pub mod check;
+mod cluster;
+mod collect;
+pub mod compat;
+mod completion;
+mod config;
+mod crew;
+mod demo_http;
+mod event;
+mod explain;
+pub mod fence;
+mod group;
+pub mod guard;
+pub mod history;
+mod keys;
+pub mod lab;
+mod leaving;
+mod local;
+mod lock;
+mod manual;
+pub mod mirror;
+mod monitor;
+mod names;
+pub mod output;
+pub mod plan;
+pub mod pool;
+mod profile;
+mod recover;
+mod registry;
+pub mod replay;
+mod resource;
+mod server;
+mod single;
+mod stack;
+mod stand_in;
+mod standby;
+pub mod type_;
+mod typed;
+mod versions;
+mod vote;
+mod wait;
+pub mod watch_database;
+mod web;
+pub mod witness;
+
+use std::{
+    io::{BufRead as _, IsTerminal as _},
+    path::PathBuf,
+    process::ExitCode,
+    sync::{Arc, atomic::Ordering},
+};
+
+use futures::future::LocalBoxFuture;
+use tasuki_app::{AppError, error::Exit};
+use tasuki_rpc::client::{Asides, Client, Place};
+
+use self::{
+    args::{Noun, Options},
+    output::Output,
+};
+
+/// Runs `tasuki config build`. The program supplies it, because the command line does not depend on the web manager.
+pub type ConfigBuilder = fn(Output, PathBuf, u16) -> LocalBoxFuture<'static, Result<(), AppError>>;
+
+/// State that all commands share.
+struct Context {
+    builder: ConfigBuilder,
+    options: Options,
+    out: Output,
+    /// Flags that responses have set in their metadata.
+    asides: Arc<Asides>,
+}
+
+impl Context {
+    /// The node to connect to.
+    fn place(&self) -> Place {
+        let Options { data, address, identity, .. } = self.options.clone();
+        Place { data, address, identity }
+    }
+
+    async fn connect(&self) -> Result<Client, AppError> {
+        Ok(self.place().connect().await?.taking_old(self.asides.clone()))
+    }
+
+    /// Whether prompts are possible.
+    fn can_ask(&self) -> bool {
+        !self.out.json && std::io::stdin().is_terminal()
+    }
+
+    /// Prompts for a line; `None` if the session is not interactive.
+    fn answer(&self, question: &str) -> Result<Option<String>, AppError> {
+        if !self.can_ask() {
+            return Ok(None);
+        }
+        self.out.say(question);
+        let mut line = String::new();
+        let read = std::io::stdin().lock().read_line(&mut line);
+        read.map_err(|error| AppError::Failed(format!("the answer cannot be read: {error}")))?;
+        Ok(Some(line))
+    }
+
+    /// Prompts for confirmation; `false` if the session is not interactive.
+    fn agrees(&self, question: &str) -> Result<bool, AppError> {
+        let line = self.answer(&format!("{question} [y/N]"))?;
+        Ok(line.is_some_and(|line| ["y", "yes"].contains(&line.trim().to_lowercase().as_str())))
+    }
+}
+
+/// Runs a command and returns the exit code.
+#[must_use]
+pub fn run(options: Options, noun: Noun, builder: ConfigBuilder) -> ExitCode {
+    let out = Output::new(options.json, options.color);
+    let context = Context { builder, options, out, asides: Arc::default() };
+    // One thread is enough: a command waits for one thing at a time.
+    let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
+        Ok(runtime) => runtime,
+        Err(error) => return context.out.fail(&AppError::Failed(format!("cannot start: {error}"))),
+    };
+    let says_so = matches!(noun, Noun::Status | Noun::Cluster(cluster::ClusterVerb::Status));
+    let done = runtime.block_on(async {
+        let done = perform(&context, noun).await;
+        certificate::keep(&context).await;
+        done
+    });
+    // A hung name lookup or reader must not keep the process alive.
+    runtime.shutdown_background();
+    match done {
+        Ok(code) if code == ExitCode::SUCCESS && context.asides.may_be_old.load(Ordering::Relaxed) => {
+            if !says_so {
+                context.out.say(tasuki_render::OLD);
+            }
+            ExitCode::from(Exit::Unreachable as u8)
+        }
+        Ok(code) => code,
+        Err(error) => context.out.fail(&error),
+    }
+}
+
+async fn perform(context: &Context, noun: Noun) -> Result<ExitCode, AppError> {
+    match noun {
+        Noun::Cluster(verb) => return cluster::perform(context, verb).await,
+        Noun::Status => return cluster::perform(context, cluster::ClusterVerb::Status).await,
+        Noun::Group(verb) => return group::perform(context, verb).await,
+        Noun::Resource(verb) => return resource::perform(context, verb).await,
+        Noun::Type(verb) => type_::perform(context, verb).await?,
+        Noun::Pool(verb) => pool::perform(context, verb).await?,
+        Noun::Fence(verb) => fence::perform(context, verb).await?,
+        Noun::Mirror(verb) => return mirror::perform(context, verb).await,
+        Noun::Monitor(verb) => monitor::perform(context, verb).await?,
+        Noun::Vote(verb) => vote::perform(context, verb).await?,
+        Noun::Single(verb) => single::perform(context, verb).await?,
+        Noun::Stack(verb) => stack::perform(context, verb).await?,
+        Noun::Server(verb) => return server::perform(context, verb).await,
+        Noun::Config(verb) => config::perform(context, verb).await?,
+        Noun::Registry(verb) => registry::perform(context, verb).await?,
+        Noun::Profile(verb) => profile::perform(context, verb).await?,
+        Noun::Alert(verb) => return alert::perform(context, verb).await,
+        Noun::Event(verb) => event::perform(context, verb).await?,
+        Noun::Keys(verb) => keys::perform(context, verb).await?,
+        Noun::Lock(arguments) => return lock::perform(context, arguments).await,
+        Noun::Crew(verb) => return crew::perform(context, verb).await,
+        Noun::Log(verb) => collect::perform(context, verb).await?,
+        Noun::Web(verb) => web::perform(context, verb).await?,
+        Noun::Explain { name } => explain::perform(context, name).await?,
+        Noun::Plan(arguments) => plan::perform(context, arguments).await?,
+        Noun::History(arguments) => history::perform(context, arguments).await?,
+        Noun::Check => return check::perform(context).await,
+        Noun::Replay { id, limit, offline } => replay::perform(context, id, limit, offline).await?,
+        Noun::Faces(verb) => return compat::perform(context, verb).await,
+        Noun::Completion { shell } => completion::perform(shell)?,
+        Noun::Manual { to } => manual::perform(&to)?,
+        Noun::StandIn { name, words } => return stand_in::perform(context, &name, &words).await,
+        Noun::Names { words } => names::perform(context, &words).await,
+        Noun::DemoHttp(arguments) => demo_http::serve(&arguments)?,
+    }
+    Ok(ExitCode::SUCCESS)
+}

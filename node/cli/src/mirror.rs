@@ -1,0 +1,253 @@
+//! `tasuki mirror status | detail | differences | create | rebuild | verify | stop | pause | resume | resize | force`
+
+mod differences;
+mod follow;
+pub(super) mod tables;
+
+use std::process::ExitCode;
+
+use clap::Subcommand;
+use serde::Serialize;
+use tasuki_app::{
+    AppError,
+    mirrors::{CONFIRM, Order, OrderDone},
+};
+use tasuki_core::ids::{GroupName, Revision, ServerName, VolumeName};
+use tasuki_rpc::client::Client;
+
+pub use self::tables::{bytes, detail, status, verdict};
+use super::{
+    Context,
+    args::{Editing, Waiting, attribute},
+    config::show_push,
+};
+/// `tasuki mirror …`
+#[derive(Debug, Subcommand)]
+pub enum MirrorVerb {
+    /// Show mirrored disks and the state of each replica
+    #[command(visible_alias = "list")]
+    Status {
+        /// Only this disk
+        volume: Option<String>,
+    },
+    /// Show all details of one mirrored disk
+    Detail {
+        /// The disk
+        volume: String,
+    },
+    /// Show the block ranges (and, on ext4, the files) that each replica has and another may lack
+    #[command(visible_alias = "diff")]
+    Differences {
+        /// The disk
+        volume: String,
+    },
+    /// Add a mirrored disk to a group
+    Create {
+        /// Name of the disk, which is also the name of its resource
+        volume: String,
+        /// The group; each of its servers keeps a replica
+        #[arg(long, value_name = "GROUP")]
+        group: String,
+        /// The data area: a partition or a file
+        #[arg(long, value_name = "PATH")]
+        data_area: String,
+        /// The management area: a partition or a file of at least 10 MB
+        #[arg(long, value_name = "PATH")]
+        metadata_area: String,
+        /// Other configuration keys, like mount=/srv or initial_mkfs=false
+        #[arg(value_name = "KEY=VALUE", value_parser = attribute)]
+        keys: Vec<(String, String)>,
+        /// Dry-run option.
+        #[command(flatten)]
+        edit: Editing,
+    },
+    /// Resync replicas: the blocks that differ, or everything
+    Rebuild {
+        /// The disk
+        volume: String,
+        /// Only the replica on this server
+        #[arg(long, value_name = "SERVER")]
+        server: Option<String>,
+        /// Copy everything, even blocks that are not known to differ
+        #[arg(long)]
+        full: bool,
+        /// Resolve split brain by overwriting this server's changes; they are first saved on that server
+        #[arg(long, value_name = "SERVER", conflicts_with = "server")]
+        discard: Option<String>,
+        /// How long to wait for it.
+        #[command(flatten)]
+        wait: Waiting,
+    },
+    /// Compare the replicas while the disk stays in use
+    Verify {
+        /// The disk
+        volume: String,
+        /// Compare only with the replica on this server
+        #[arg(long, value_name = "SERVER")]
+        server: Option<String>,
+        /// Copy the blocks that differ
+        #[arg(long)]
+        repair: bool,
+        /// How long to wait for it.
+        #[command(flatten)]
+        wait: Waiting,
+    },
+    /// Stop a resync or verification; blocks that were not copied stay marked
+    Stop {
+        /// The disk
+        volume: String,
+    },
+    /// Pause a resync
+    Pause {
+        /// The disk
+        volume: String,
+    },
+    /// Resume a paused resync
+    Resume {
+        /// The disk
+        volume: String,
+    },
+    /// Grow a disk to the current size of its data areas
+    Resize {
+        /// The disk
+        volume: String,
+    },
+    /// Force an out-of-date replica to be used; writes acknowledged since then are lost
+    Force {
+        /// The disk
+        volume: String,
+        /// The server with the replica to use
+        #[arg(long, value_name = "SERVER")]
+        server: String,
+        /// Confirm with the words "may lose data"
+        #[arg(long, value_name = "WORDS")]
+        confirm: Option<String>,
+    },
+}
+
+/// The result of a mirror request.
+#[derive(Serialize)]
+struct Ordered {
+    volume: VolumeName,
+    #[serde(flatten)]
+    done: OrderDone,
+}
+
+/// The result of `mirror force`.
+#[derive(Serialize)]
+struct Changed {
+    volume: VolumeName,
+    server: ServerName,
+    revision: Revision,
+}
+
+pub(super) async fn perform(context: &Context, verb: MirrorVerb) -> Result<ExitCode, AppError> {
+    let client = context.connect().await?;
+    match verb {
+        MirrorVerb::Status { volume } => {
+            let volumes = client.mirror_status(volume.map(VolumeName::new)).await?;
+            context.out.show(&volumes, |volumes| status(volumes, context.out.color))?;
+        }
+        MirrorVerb::Detail { volume } => {
+            let volumes = client.mirror_status(Some(VolumeName::new(volume))).await?;
+            context.out.show(&volumes, |volumes| {
+                volumes.iter().map(|volume| detail(volume, context.out.color)).collect::<Vec<_>>().join("\n")
+            })?;
+        }
+        MirrorVerb::Differences { volume } => {
+            let parts = client.mirror_differences(VolumeName::new(volume), false).await?;
+            context.out.show(&parts, |parts| differences::text(parts))?;
+        }
+        MirrorVerb::Create { volume, group, data_area, metadata_area, keys, edit } => {
+            let areas = [("data".to_owned(), data_area), ("metadata".to_owned(), metadata_area)];
+            let keys = areas.into_iter().chain(keys).collect();
+            let (volume, group) = (VolumeName::new(volume), GroupName::new(group));
+            show_push(context, &client.mirror_create(volume, group, keys, edit.dry_run).await?)?;
+        }
+        MirrorVerb::Rebuild { volume, server, full, discard, wait } => {
+            let volume = VolumeName::new(volume);
+            let is_discard = discard.is_some();
+            let server = discard.or(server).map(ServerName::new);
+            let before = follow::Before::look(&client, &volume).await?;
+            let order = Order::Rebuild { server: server.clone(), full, discard: is_discard };
+            let done = match client.mirror_order(&volume, &order).await {
+                // Identical replicas are copied anyway if the operator confirms.
+                Err(AppError::Coded { code, .. })
+                    if code == "TSK-1817" && !full && context.agrees(&identical(&volume))? =>
+                {
+                    let order = Order::Rebuild { server, full: true, discard: false };
+                    client.mirror_order(&volume, &order).await?
+                }
+                done => done?,
+            };
+            return follow::rebuild(context, &client, &volume, (before, done), wait).await;
+        }
+        MirrorVerb::Verify { volume, server, repair, wait } => {
+            let volume = VolumeName::new(volume);
+            let order = Order::Verify { server: server.map(ServerName::new), repair };
+            let done = client.mirror_order(&volume, &order).await?;
+            return follow::verify(context, &client, &volume, done, wait).await;
+        }
+        MirrorVerb::Stop { volume } => say(context, &client, volume, Order::Stop, "stopped").await?,
+        MirrorVerb::Pause { volume } => say(context, &client, volume, Order::Pause, "paused").await?,
+        MirrorVerb::Resume { volume } => say(context, &client, volume, Order::Resume, "resumed").await?,
+        MirrorVerb::Resize { volume } => {
+            let ordered = order(&client, volume, Order::Resize).await?;
+            context.out.show(&ordered, |one| format!("{} has {} now", one.volume, bytes(one.done.size)))?;
+        }
+        MirrorVerb::Force { volume, server, confirm } => {
+            let (volume, server) = (VolumeName::new(volume), ServerName::new(server));
+            let forced = client.mirror_force(volume.clone(), server.clone(), confirm.unwrap_or_default());
+            let changed = Changed { revision: forced.await?, volume, server };
+            context.out.show(&changed, |one| {
+                let (volume, server, revision) = (&one.volume, &one.server, one.revision);
+                format!("{volume} continues from the replica on {server}; recorded in the history as {CONFIRM:?} (revision {revision})")
+            })?;
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Starts a resync, and waits only until it has begun.
+pub(super) async fn begin_rebuild(
+    context: &Context,
+    volume: String,
+    full: bool,
+) -> Result<ExitCode, AppError> {
+    let (client, name) = (context.connect().await?, VolumeName::new(volume.as_str()));
+    let before = follow::Before::look(&client, &name).await?;
+    let wait = Waiting { no_wait: true, wait: false, timeout: None };
+    let verb = MirrorVerb::Rebuild { volume, server: None, full, discard: None, wait };
+    let done = perform(context, verb).await?;
+    follow::begun(&client, &name, &before).await?;
+    Ok(done)
+}
+
+/// Waits until every replica is up to date, without starting a resync.
+pub(super) async fn until_good(context: &Context, volume: &str, wait: Waiting) -> Result<ExitCode, AppError> {
+    let client = context.connect().await?;
+    follow::until_good(context, &client, &VolumeName::new(volume), wait).await
+}
+
+async fn order(client: &Client, volume: String, order: Order) -> Result<Ordered, AppError> {
+    let volume = VolumeName::new(volume);
+    let done = client.mirror_order(&volume, &order).await?;
+    Ok(Ordered { volume, done })
+}
+
+async fn say(
+    context: &Context,
+    client: &Client,
+    volume: String,
+    what: Order,
+    does: &str,
+) -> Result<(), AppError> {
+    let ordered = order(client, volume, what).await?;
+    context.out.show(&ordered, |one| {
+        format!("resync or verification of {} {does} (on {})", one.volume, one.done.server)
+    })
+}
+
+fn identical(volume: &VolumeName) -> String {
+    format!("the replicas of {volume} do not differ. Copy everything anyway?")
+}

@@ -1,0 +1,270 @@
+//! Waits for a resync or a verification, with a progress bar.
+
+use std::{process::ExitCode, time::Duration};
+
+use tasuki_app::{
+    AppError,
+    error::Exit,
+    mirrors::{CopyHere, OrderDone, Verified, VolumeStatus},
+};
+use tasuki_core::{
+    ids::{ServerName, VolumeName},
+    mirror::{Colour, DiskState, LinkState},
+};
+use tasuki_rpc::client::Client;
+use tokio::time::{Instant, timeout};
+
+use super::{Ordered, tables};
+use crate::{
+    Context,
+    args::Waiting,
+    wait::{ProgressLine, interrupted},
+};
+
+/// Polling interval.
+const BEAT: Duration = Duration::from_millis(300);
+/// A request takes effect within this time: a resync that is not seen by then has already finished, or never
+/// started.
+const BEGINS_WITHIN: Duration = Duration::from_secs(10);
+
+/// The result of one poll.
+enum Step {
+    Done(String),
+    Failed(String),
+    Underway(String),
+    /// No activity is visible.
+    Idle,
+}
+
+/// A volume's status before a request: a short resync can finish before the first poll.
+pub(super) struct Before(Option<VolumeStatus>);
+
+impl Before {
+    /// Fetches the current status.
+    pub(super) async fn look(client: &Client, volume: &VolumeName) -> Result<Self, AppError> {
+        Ok(Self(client.mirror_status(Some(volume.clone())).await?.into_iter().next()))
+    }
+
+    /// Whether a replica that is up to date now was not before, or was excluded in between, which started a
+    /// new data generation.
+    fn was_other(&self, now: &VolumeStatus, copy: &ServerName) -> bool {
+        let Self(before) = self;
+        before.as_ref().is_some_and(|before| {
+            !before.good.contains(copy) || now.generation > before.generation && now.good.contains(copy)
+        })
+    }
+}
+
+/// Waits until every resync target is up to date.
+pub(super) async fn rebuild(
+    context: &Context,
+    client: &Client,
+    volume: &VolumeName,
+    (before, done): (Before, OrderDone),
+    wait: Waiting,
+) -> Result<ExitCode, AppError> {
+    let copies = done.copies.clone();
+    let begun =
+        |copies: &[ServerName]| copies.iter().map(|copy| copy.as_str()).collect::<Vec<_>>().join(", ");
+    let text = format!("{volume} is resyncing from {} to {}", done.server, begun(&copies));
+    let ordered = Ordered { volume: volume.clone(), done };
+    if wait.no_wait {
+        context.out.show(&ordered, |_| text)?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    // An up-to-date replica stays so until the first block is copied, so it counts as done only after it was
+    // seen resyncing.
+    let mut moved: Vec<ServerName> = Vec::new();
+    let look = |status: &VolumeStatus| rebuilt(status, &before, &copies, &mut moved);
+    watch(context, client, volume, wait, look).await
+}
+
+fn rebuilt(
+    status: &VolumeStatus,
+    before: &Before,
+    copies: &[ServerName],
+    moved: &mut Vec<ServerName>,
+) -> Step {
+    let mut waiting = false;
+    for copy in status.copies.iter().filter(|copy| copies.contains(&copy.server)) {
+        let here = match &copy.here {
+            Some(here) => here,
+            None => return Step::Failed(format!("{} does not answer: {}", copy.server, copy.silent)),
+        };
+        let underway = matches!(copy.link, LinkState::SyncTarget | LinkState::SyncSource | LinkState::Paused);
+        if underway {
+            if !moved.contains(&copy.server) {
+                moved.push(copy.server.clone());
+            }
+            let rests = if copy.link == LinkState::Paused { " (paused)" } else { "" };
+            let far = copy.progress.as_ref().map(tables::progress).unwrap_or_default();
+            return Step::Underway(format!("{} to {}{rests} {far}", status.name, copy.server));
+        }
+        match here.disk {
+            DiskState::Failed | DiskState::Diskless => {
+                return Step::Failed(format!("the replica on {} is {}", copy.server, here.disk));
+            }
+            DiskState::UpToDate if moved.contains(&copy.server) || before.was_other(status, &copy.server) => {
+            }
+            _ => waiting = true,
+        }
+    }
+    if waiting { Step::Idle } else { Step::Done(format!("every replica of {} is up to date", status.name)) }
+}
+
+/// Waits until a requested resync has visibly started, so that a later wait for its end does not return
+/// early.
+pub(super) async fn begun(client: &Client, volume: &VolumeName, before: &Before) -> Result<(), AppError> {
+    let ordered = Instant::now();
+    while ordered.elapsed() < BEGINS_WITHIN {
+        let found = client.mirror_status(Some(volume.clone())).await?;
+        let has_begun = found.iter().any(|status| {
+            status.copies.iter().any(|copy| {
+                copy.progress.is_some()
+                    || !status.good.contains(&copy.server)
+                    || before.was_other(status, &copy.server)
+            })
+        });
+        if has_begun {
+            break;
+        }
+        tokio::time::sleep(BEAT / 3).await;
+    }
+    Ok(())
+}
+
+/// Waits until every replica is up to date, regardless of who started the resync.
+pub(super) async fn until_good(
+    context: &Context,
+    client: &Client,
+    volume: &VolumeName,
+    wait: Waiting,
+) -> Result<ExitCode, AppError> {
+    // Fail at once for an unknown disk.
+    client.mirror_status(Some(volume.clone())).await?;
+    let look = |status: &VolumeStatus| {
+        let progress = status.copies.iter().find_map(|copy| Some((&copy.server, copy.progress.as_ref()?)));
+        match progress {
+            Some((server, far)) => Step::Underway(format!("{volume} to {server} {}", tables::progress(far))),
+            // Check the colour: a replica whose server was lost may still be recorded as up to date.
+            None if status.copies.iter().all(|copy| copy.colour == Colour::Green) => {
+                Step::Done(format!("every replica of {volume} is up to date"))
+            }
+            None => Step::Idle,
+        }
+    };
+    watch(context, client, volume, wait, look).await
+}
+
+/// Waits for the result of a verification.
+pub(super) async fn verify(
+    context: &Context,
+    client: &Client,
+    volume: &VolumeName,
+    done: OrderDone,
+    wait: Waiting,
+) -> Result<ExitCode, AppError> {
+    let server = done.server.clone();
+    let ordered = Ordered { volume: volume.clone(), done };
+    if wait.no_wait {
+        context
+            .out
+            .show(&ordered, |one| format!("{} is being verified by {}", one.volume, one.done.server))?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    let look = |status: &VolumeStatus| {
+        let here =
+            status.copies.iter().find(|copy| copy.server == server).and_then(|copy| copy.here.as_ref());
+        match here {
+            Some(CopyHere { verified: Some(verified), .. }) => judged(verified),
+            Some(here) => {
+                let progress = here.peers.iter().find_map(|peer| peer.progress.as_ref());
+                progress.map_or(Step::Idle, |far| {
+                    Step::Underway(format!("{} {}", status.name, tables::progress(far)))
+                })
+            }
+            None => Step::Failed(format!("{server} does not answer")),
+        }
+    };
+    watch(context, client, volume, wait, look).await
+}
+
+fn judged(verified: &Verified) -> Step {
+    let verdict = tables::verdict(verified);
+    let sound = verified.problem.is_empty() && (verified.different.is_empty() || verified.repaired);
+    if sound { Step::Done(verdict) } else { Step::Failed(verdict) }
+}
+
+async fn watch(
+    context: &Context,
+    client: &Client,
+    volume: &VolumeName,
+    wait: Waiting,
+    mut look: impl FnMut(&VolumeStatus) -> Step,
+) -> Result<ExitCode, AppError> {
+    let mut line = ProgressLine::new(context.out.json);
+    let following = async {
+        let mut idle_since = Instant::now();
+        loop {
+            let found = match client.mirror_status(Some(volume.clone())).await {
+                // The queried node may be restarting.
+                Err(error) if error.exit() == Exit::Unreachable && idle_since.elapsed() < BEGINS_WITHIN => {
+                    Vec::new()
+                }
+                found => found?,
+            };
+            if let Some(status) = found.into_iter().next() {
+                match look(&status) {
+                    Step::Done(text) => return Ok((status, text)),
+                    Step::Failed(why) => return Err(AppError::Failed(why)),
+                    Step::Underway(text) => {
+                        idle_since = Instant::now();
+                        line.say(&text);
+                    }
+                    Step::Idle if idle_since.elapsed() >= BEGINS_WITHIN => {
+                        return Err(AppError::Failed(format!(
+                            "{volume} shows no progress; see `tasuki mirror status {volume}`"
+                        )));
+                    }
+                    Step::Idle => {}
+                }
+            }
+            tokio::time::sleep(BEAT).await;
+        }
+    };
+    let limited = async {
+        match wait.timeout {
+            Some(limit) => timeout(limit, following).await.unwrap_or_else(|_| {
+                Err(AppError::TookTooLong(format!("{volume} has not finished after {limit:?}; it continues")))
+            }),
+            None => following.await,
+        }
+    };
+    let ended = tokio::select! {
+        biased;
+        ended = limited => ended,
+        _ = tokio::signal::ctrl_c() => {
+            context.out.say(&format!("stopped waiting; the operation continues: `tasuki mirror status {volume}`"));
+            return Ok(interrupted());
+        }
+    };
+    line.end();
+    let (status, text) = ended?;
+    context.out.show(&status, |_| text)?;
+    Ok(ExitCode::SUCCESS)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn differences_that_nobody_mended_are_a_failure() {
+        let clean = Verified { compared: 4096, ..Verified::default() };
+        assert!(matches!(judged(&clean), Step::Done(_)));
+        let differs = Verified { different: vec![(0, 4096)], ..clean.clone() };
+        assert!(matches!(judged(&differs), Step::Failed(_)));
+        assert!(matches!(judged(&Verified { repaired: true, ..differs }), Step::Done(_)));
+        assert!(matches!(judged(&Verified { problem: "cut".into(), ..clean }), Step::Failed(_)));
+    }
+}

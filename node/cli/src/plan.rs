@@ -1,0 +1,268 @@
+//! `tasuki plan`
+
+use std::{
+    collections::BTreeSet,
+    fs::{self, OpenOptions, Permissions},
+    io::{self, Write as _},
+    os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _},
+    path::{Path, PathBuf},
+};
+
+use clap::Args;
+use serde_json::json;
+use tasuki_app::{
+    AppError,
+    plan::{self, MatrixRow, Plan, Supposed},
+};
+use tasuki_core::{
+    ids::{GroupName, ServerName},
+    placement::forecast::{Interruption, Picture},
+};
+pub use tasuki_render::forecast::happens;
+use tasuki_render::forecast::time;
+
+use super::{
+    Context,
+    config::load,
+    output::{Cell, Style, table},
+};
+/// `tasuki plan`
+#[derive(Debug, Args)]
+pub struct PlanArgs {
+    /// Simulate a server losing power (repeatable)
+    #[arg(long, value_name = "SERVER")]
+    pub server_down: Vec<String>,
+    /// Simulate a server starting (repeatable)
+    #[arg(long, value_name = "SERVER")]
+    pub server_up: Vec<String>,
+    /// Simulate putting a server on standby (repeatable)
+    #[arg(long, value_name = "SERVER")]
+    pub standby: Vec<String>,
+    /// Simulate taking a server off standby (repeatable)
+    #[arg(long, value_name = "SERVER")]
+    pub resume: Vec<String>,
+    /// Simulate the failure of a server's link to a network (repeatable)
+    #[arg(long, value_name = "SERVER=NETWORK")]
+    pub cable_cut: Vec<CableArg>,
+    /// Simulate moving a group, by default to the next allowed server (repeatable)
+    #[arg(long = "move", value_name = "GROUP[=SERVER]")]
+    pub moved: Vec<PlaceArg>,
+    /// Simulate starting a group, by default on the best allowed server (repeatable)
+    #[arg(long, value_name = "GROUP[=SERVER]")]
+    pub start: Vec<PlaceArg>,
+    /// Simulate stopping a group (repeatable)
+    #[arg(long, value_name = "GROUP")]
+    pub stop: Vec<String>,
+    /// Simulate pushing a configuration, before all other events
+    #[arg(long, value_name = "FILE")]
+    pub apply: Option<PathBuf>,
+    /// Instead, show the effect of every single server failure and path failure
+    #[arg(long, conflicts_with_all = ["server_down", "server_up", "standby", "resume", "cable_cut", "moved", "start", "stop", "apply"])]
+    pub matrix: bool,
+    /// Start from a state file written by --save; needs no node
+    #[arg(long, value_name = "FILE", conflicts_with = "save")]
+    pub state: Option<PathBuf>,
+    /// Save the cluster's state to a file, for --state
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["server_down", "server_up", "standby", "resume", "cable_cut", "moved", "start", "stop", "apply", "matrix"])]
+    pub save: Option<PathBuf>,
+}
+
+/// A server's link to a network: `kiki=public`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CableArg {
+    pub server: String,
+    pub network: String,
+}
+
+impl std::str::FromStr for CableArg {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        match text.split_once('=') {
+            Some((server, network)) if !server.is_empty() && !network.is_empty() => {
+                Ok(Self { server: server.to_owned(), network: network.to_owned() })
+            }
+            _ => Err(format!("{text:?} is not SERVER=NETWORK")),
+        }
+    }
+}
+
+/// A group with an optional server: `web` or `web=lala`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PlaceArg {
+    pub group: String,
+    pub server: Option<String>,
+}
+
+impl std::str::FromStr for PlaceArg {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let (group, server) = match text.split_once('=') {
+            Some((group, server)) => (group, Some(server.to_owned())),
+            None => (text, None),
+        };
+        if group.is_empty() || server.as_ref().is_some_and(String::is_empty) {
+            return Err(format!("{text:?} is not GROUP or GROUP=SERVER"));
+        }
+        Ok(Self { group: group.to_owned(), server })
+    }
+}
+
+/// The author of a simulation that runs without a node.
+const NOBODY: &str = "nobody";
+
+pub(super) async fn perform(context: &Context, arguments: PlanArgs) -> Result<(), AppError> {
+    if let Some(file) = &arguments.save {
+        return save(context, file).await;
+    }
+    let picture = arguments.state.as_deref().map(read).transpose()?;
+    if arguments.matrix {
+        let rows = match &picture {
+            Some(picture) => plan::matrix(picture, &BTreeSet::new()),
+            None => context.connect().await?.plan_matrix().await?,
+        };
+        return context.out.show(&rows, |rows| matrix(rows, context.out.color));
+    }
+    let supposed = supposed(context, &arguments)?;
+    let plan = match &picture {
+        Some(picture) => plan::forecast(picture, &supposed, NOBODY)?,
+        None => {
+            let file = arguments.apply.as_deref().unwrap_or(Path::new("")).display().to_string();
+            context.connect().await?.plan_forecast(supposed, file).await?
+        }
+    };
+    context.out.show(&plan, |plan| steps(plan, context.out.color))
+}
+
+fn supposed(context: &Context, arguments: &PlanArgs) -> Result<Supposed, AppError> {
+    let config = arguments.apply.as_deref().map(|file| load(context, file)).transpose()?;
+    let servers = |names: &[String]| names.iter().map(|name| name.as_str().into()).collect();
+    let places = |places: &[PlaceArg]| {
+        let place = |place: &PlaceArg| (place.group.as_str().into(), place.server.as_deref().map(Into::into));
+        places.iter().map(place).collect::<Vec<(GroupName, Option<ServerName>)>>()
+    };
+    Ok(Supposed {
+        config: config.map(|loaded| loaded.config),
+        wishes: None,
+        server_down: servers(&arguments.server_down),
+        server_up: servers(&arguments.server_up),
+        standby: servers(&arguments.standby),
+        resumed: servers(&arguments.resume),
+        cable_cut: arguments
+            .cable_cut
+            .iter()
+            .map(|cable| (cable.server.as_str().into(), cable.network.as_str().into()))
+            .collect(),
+        moved: places(&arguments.moved),
+        started: places(&arguments.start),
+        stopped: arguments.stop.iter().map(|name| name.as_str().into()).collect(),
+    })
+}
+
+async fn save(context: &Context, file: &Path) -> Result<(), AppError> {
+    let picture = context.connect().await?.plan_picture().await?;
+    let write = || -> io::Result<()> {
+        let mut open = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(file)?;
+        open.set_permissions(Permissions::from_mode(0o600))?; // also for an existing file
+        open.write_all(picture.as_bytes())
+    };
+    write().map_err(|error| AppError::File(format!("{}: {error}", file.display())))?;
+    let bytes = picture.len();
+    context.out.show(&json!({ "file": file, "bytes": bytes }), |_| {
+        format!("{}: the state of the cluster, for `tasuki plan --state`", file.display())
+    })
+}
+
+fn read(file: &Path) -> Result<Picture, AppError> {
+    let name = file.display().to_string();
+    let text = fs::read_to_string(file).map_err(|error| AppError::File(format!("{name}: {error}")))?;
+    plan::read_picture(&text, &name)
+}
+
+/// Renders the steps, then the downtime that clients would see.
+#[must_use]
+pub fn steps(plan: &Plan, color: bool) -> String {
+    let mut text = String::new();
+    if plan.steps.is_empty() {
+        text.push_str("nothing would happen\n");
+    } else {
+        let rows: Vec<Vec<Cell>> = plan
+            .steps
+            .iter()
+            .enumerate()
+            .map(|(at, step)| {
+                let style = match step.kind.as_str() {
+                    "lost" | "gone" | "cut" | "fails" | "stand_down" | "finally" => Style::Bad,
+                    "stop" | "release" | "released" | "stopped" => Style::Warn,
+                    "online" | "joined" => Style::Good,
+                    _ => Style::Plain,
+                };
+                vec![
+                    (at + 1).to_string().into(),
+                    format!("+{}", time(step.after_ms)).into(),
+                    Cell::new(&step.text, style),
+                    step.reason.clone().unwrap_or_default().into(),
+                ]
+            })
+            .collect();
+        text.push_str(&table(&["STEP", "AFTER", "EVENT", "REASON"], &rows, color));
+    }
+    if !plan.interruptions.is_empty() {
+        let rows: Vec<Vec<Cell>> = plan.interruptions.iter().map(interruption).collect();
+        text.push('\n');
+        let heading = ["GROUP", "FROM", "TO", "DOWNTIME", "STOP", "WAIT", "START", "NEVER MEASURED"];
+        text.push_str(&table(&heading, &rows, color));
+    }
+    text.push('\n');
+    if !plan.down.is_empty() {
+        let names: Vec<&str> = plan.down.iter().map(GroupName::as_str).collect();
+        let words = format!("should run but would stay down: {}", names.join(", "));
+        text.push_str(&Style::Bad.paint(&words, color));
+        text.push('\n');
+    }
+    let style = if plan.settled { Style::Plain } else { Style::Bad };
+    text.push_str(&style.paint(&plan.ending, color));
+    text
+}
+
+fn interruption(one: &Interruption) -> Vec<Cell> {
+    let place = |server: &Option<ServerName>| server.as_ref().map_or("-".to_owned(), ToString::to_string);
+    let unknown: Vec<String> = one.unknown.iter().map(ToString::to_string).collect();
+    vec![
+        one.group.as_str().into(),
+        place(&one.from).into(),
+        place(&one.to).into(),
+        away(one),
+        time(one.stop_ms).into(),
+        time(one.wait_ms).into(),
+        time(one.start_ms).into(),
+        unknown.join(" ").into(),
+    ]
+}
+
+/// The expected downtime; a lower bound if some steps were never measured.
+fn away(one: &Interruption) -> Cell {
+    match (one.interrupts(), one.total_ms()) {
+        (_, None) => Cell::new("permanent", Style::Bad),
+        (false, Some(_)) => Cell::new("starts", Style::Good),
+        (true, Some(ms)) if one.unknown.is_empty() => Cell::new(time(ms), Style::Warn),
+        (true, Some(ms)) => Cell::new(format!("over {}", time(ms)), Style::Warn),
+    }
+}
+
+/// Renders one row per simulated failure.
+#[must_use]
+pub fn matrix(rows: &[MatrixRow], color: bool) -> String {
+    let names = |names: Vec<&str>| if names.is_empty() { "-".to_owned() } else { names.join(" ") };
+    let lines: Vec<Vec<Cell>> = rows
+        .iter()
+        .map(|row| {
+            let down = names(row.down.iter().map(GroupName::as_str).collect());
+            let style = if row.down.is_empty() { Style::Good } else { Style::Bad };
+            let cut_off = row.cut_off.iter().map(ServerName::as_str).collect::<Vec<_>>().join(" ");
+            vec![row.loss.as_str().into(), Cell::new(down, style), cut_off.into(), happens(row).into()]
+        })
+        .collect();
+    table(&["FAILURE", "DOWN", "ISOLATED", "EFFECT"], &lines, color)
+}

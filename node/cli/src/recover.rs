@@ -1,0 +1,221 @@
+//! `tasuki cluster recover`: shows the effects of a forced recovery, has the operator confirm that the lost
+//! servers are off, and performs it.
+
+use std::{collections::BTreeSet, fs::DirBuilder, os::unix::fs::DirBuilderExt as _, path::PathBuf};
+
+use clap::{Args, value_parser};
+use serde::Serialize;
+use tasuki_app::{
+    AppError,
+    local::{
+        backups::Backup,
+        recover::{
+            DiskPlan, GroupPlan, Lock, Outcome, Plan, RecoverError, Recovered, finish, look, look_into,
+            unfinished,
+        },
+    },
+};
+use tasuki_core::{
+    ids::{Epoch, ServerName, VolumeName},
+    registry::{
+        Author,
+        anew::{Standing, floor},
+    },
+};
+
+use super::{
+    Context,
+    output::{Cell, Style, table},
+};
+
+/// `tasuki cluster recover`
+#[derive(Debug, Args)]
+pub struct RecoverArgs {
+    /// Only show the effects
+    #[arg(long)]
+    dry_run: bool,
+    /// Confirm that these servers (all lost ones) are powered off, and stay off until their data directories
+    /// are erased
+    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    lost_are_off: Vec<String>,
+    /// Use the local replica of this mirrored disk, even if it lacks writes
+    #[arg(long, value_name = "DISK", value_delimiter = ',')]
+    accept_loss: Vec<String>,
+    /// Continue epochs and fencing tokens above this number; needed only if this or an earlier clock was wrong
+    #[arg(long, value_name = "NUMBER", value_parser = value_parser!(u64).range(..=floor::HIGHEST.0))]
+    epochs_above: Option<u64>,
+    #[command(flatten)]
+    source: Source,
+}
+
+/// Options for recovering from a backup.
+#[derive(Debug, Args)]
+struct Source {
+    /// Start from this registry backup, if the local registry is lost too
+    #[arg(long, value_name = "BACKUP")]
+    from: Option<PathBuf>,
+    /// This server's name in the backup, if the data directory no longer records it
+    #[arg(long, value_name = "NAME", requires = "from")]
+    server: Option<String>,
+}
+
+/// The result of a recovery, with its plan.
+#[derive(Serialize)]
+struct Done<'a> {
+    plan: Option<&'a Plan>,
+    #[serde(flatten)]
+    recovered: &'a Recovered,
+}
+
+pub(super) async fn perform(context: &Context, arguments: RecoverArgs) -> Result<(), AppError> {
+    let data = &context.options.data;
+    let Source { from, server } = arguments.source;
+    let backup = from.as_deref().map(Backup::open).transpose()?;
+    if backup.is_some() {
+        let made = DirBuilder::new().recursive(true).mode(0o700).create(data);
+        made.map_err(|error| AppError::File(format!("{}: {error}", data.display())))?;
+    }
+    if !data.exists() {
+        return Err(AppError::File(format!("there is no data directory {}", data.display())));
+    }
+    let _nobody_starts_it = Lock::take(data)?;
+    if let Some(order) = unfinished(data)? {
+        if arguments.dry_run {
+            return Err(RecoverError::Unfinished(data.clone()).into());
+        }
+        context.out.say("Resuming an interrupted recovery.");
+        return done(context, None, &finish(data, &order)?);
+    }
+    let by_word: BTreeSet<VolumeName> = arguments.accept_loss.iter().map(|name| name.trim().into()).collect();
+    let mut found = match backup {
+        Some(backup) => look_into(data, backup, server.map(ServerName::new)).await?,
+        None => look(data).await?,
+    };
+    if let Some(bound) = arguments.epochs_above {
+        found = found.epochs_above(Epoch(bound));
+    }
+    let plan = found.plan(&by_word)?;
+    if arguments.dry_run {
+        return context.out.show(&plan, |plan| text(plan, context.out.color));
+    }
+    context.out.say(&text(&plan, context.out.color));
+    let mut off: BTreeSet<ServerName> =
+        arguments.lost_are_off.iter().map(|name| name.trim().into()).collect();
+    if off.is_empty() && plan.answer.is_empty() && !plan.given_up.is_empty() {
+        let question = format!(
+            "Tasuki cannot verify that these servers are off: {}. If one runs, services run twice (split brain).\n\
+             Power them off, then type their names:",
+            list(&plan.given_up)
+        );
+        let typed = context.answer(&question)?.unwrap_or_default();
+        let names = typed.split(|c: char| c == ',' || c.is_whitespace()).filter(|name| !name.is_empty());
+        off = names.map(ServerName::from).collect();
+    }
+    let user = nix::unistd::User::from_uid(nix::unistd::getuid()).ok().flatten();
+    let author = Author::Operator(user.map_or_else(|| "root".to_owned(), |user| user.name));
+    let order = found.prepare(&off, by_word, author)?;
+    done(context, Some(&plan), &finish(data, &order)?)
+}
+
+fn done(context: &Context, plan: Option<&Plan>, recovered: &Recovered) -> Result<(), AppError> {
+    context.out.show(&Done { plan, recovered }, |Done { recovered, .. }| {
+        let Recovered { cluster, server, kept, votes_missing, .. } = recovered;
+        let missing: String = votes_missing
+            .iter()
+            .map(|why| {
+                format!("\nA voting file was not recreated: {why}\nMove it with `tasuki vote replace`.")
+            })
+            .collect();
+        let before = match kept.join("identity").exists() {
+            true => format!("The previous data is in {}; do not start a node from it.", kept.display()),
+            false => "Remote operators need new certificates: `tasuki cluster certificate`.".to_owned(),
+        };
+        format!(
+            "cluster {cluster} is recovered, with {server} as its only member\n\n\
+             Start it:                   systemctl start tasuki\n\
+             For each other server:      tasuki cluster token --server NAME\n\
+             Erase its old data directory first: a server with the old data is refused.\n\
+             {before}{missing}"
+        )
+    })
+}
+
+fn list(names: &[ServerName]) -> String {
+    names.iter().map(ServerName::as_str).collect::<Vec<_>>().join(", ")
+}
+
+fn text(plan: &Plan, color: bool) -> String {
+    let Plan { cluster, server, by_backup, revision, last_entry, given_up, witnesses, answer, groups, disks } =
+        plan;
+    let (whose, after) = match by_backup {
+        true => ("the backup's state".to_owned(), "All changes"),
+        false => (format!("the state on {server}"), "Changes and writes by the other servers"),
+    };
+    let mut text = format!(
+        "Cluster {cluster} continues with {server} alone, from {whose} at {last_entry} (revision {revision}).\n\
+         {after} after that time are lost.\n\n"
+    );
+    if !given_up.is_empty() {
+        text.push_str(&format!("Lost servers: {}\n", list(given_up)));
+    }
+    if !witnesses.is_empty() {
+        text.push_str(&format!("Witnesses that must rejoin: {}\n", list(witnesses)));
+    }
+    for one in answer {
+        text.push_str(&format!("{}\n", Style::Bad.paint(&format!("Not lost: {one} is responding"), color)));
+    }
+    if !groups.is_empty() {
+        let rows: Vec<Vec<Cell>> = groups.iter().map(group).collect();
+        text.push_str(&format!("\n{}", table(&["GROUP", "OUTCOME"], &rows, color)));
+    }
+    if !disks.is_empty() {
+        let rows: Vec<Vec<Cell>> = disks.iter().map(disk).collect();
+        text.push_str(&format!("\n{}", table(&["DISK", "LOCAL REPLICA", "OUTCOME"], &rows, color)));
+    }
+    text
+}
+
+fn group(plan: &GroupPlan) -> Vec<Cell> {
+    let then = match &plan.outcome {
+        Outcome::Starts => Cell::new("starts here", Style::Good),
+        Outcome::StaysOffline => Cell::new("stays offline (its desired state)", Style::Plain),
+        Outcome::Elsewhere { servers } => {
+            Cell::new(format!("does not start: it may run on {} only", list(servers)), Style::Bad)
+        }
+        Outcome::WaitsForDisk { disk } => {
+            Cell::new(format!("does not start: disk {disk} has no up-to-date replica here"), Style::Bad)
+        }
+    };
+    vec![plan.group.as_str().into(), then]
+}
+
+fn disk(plan: &DiskPlan) -> Vec<Cell> {
+    let copy = match &plan.standing {
+        Standing::Good => "up to date".to_owned(),
+        Standing::Outdated { good } if good.is_empty() => "unknown: other replicas may be newer".to_owned(),
+        Standing::Outdated { good } => {
+            let good: Vec<&str> = good.iter().map(ServerName::as_str).collect();
+            format!("outdated: it lacks what {} wrote since", good.join(" and "))
+        }
+        Standing::Older { own, known } => format!("outdated: generation {own}, but the newest is {known}"),
+        Standing::Inconsistent => "inconsistent: a resync was interrupted".to_owned(),
+        Standing::Failed => "its disk has failed".to_owned(),
+        Standing::Unusable { why } => why.clone(),
+        Standing::Elsewhere { copies } => {
+            let copies: Vec<&str> = copies.iter().map(ServerName::as_str).collect();
+            format!("none: it was on {}", copies.join(" and "))
+        }
+    };
+    let then = match plan {
+        DiskPlan { accepted: false, goes_on: true, .. } => Cell::new("is used", Style::Good),
+        DiskPlan { standing: Standing::Elsewhere { .. }, .. } => Cell::new("is lost", Style::Bad),
+        DiskPlan { accepted: true, standing: Standing::Unusable { .. }, .. } => {
+            Cell::new("is recreated: its data is lost", Style::Bad)
+        }
+        DiskPlan { accepted: true, .. } => Cell::new("is used, accepting the loss", Style::Warn),
+        DiskPlan { disk, .. } => {
+            Cell::new(format!("is not used; --accept-loss {disk} uses it anyway"), Style::Bad)
+        }
+    };
+    vec![plan.disk.as_str().into(), copy.into(), then]
+}

@@ -1,0 +1,134 @@
+//! `tasuki registry get | list | history | watch`; the backup commands are in `backup.rs`.
+
+use std::path::PathBuf;
+
+use clap::Subcommand;
+use tasuki_app::{AppError, registry::ItemView};
+use tasuki_core::ids::Revision;
+
+use super::{
+    Context, backup,
+    history::WithPaths,
+    local::{self, LocalVerb},
+    output::{Cell, table},
+};
+/// `tasuki registry …`
+#[derive(Debug, Subcommand)]
+pub enum RegistryVerb {
+    /// Print one object
+    Get {
+        /// Its path, like groups/web/ownership
+        key: String,
+    },
+    /// List keys with the revision and time of their last change
+    List {
+        /// Only keys under this path
+        #[arg(default_value = "")]
+        prefix: String,
+    },
+    /// Show recent changes, oldest first
+    History {
+        /// Only changes under this path
+        #[arg(default_value = "")]
+        prefix: String,
+        /// Maximum number of changes
+        #[arg(long, short = 'n', default_value_t = 50, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
+        limit: u32,
+    },
+    /// Print every change as it is applied
+    Watch {
+        /// Only changes under this path
+        #[arg(default_value = "")]
+        prefix: String,
+        /// Start after this revision (default: now)
+        #[arg(long, value_name = "REVISION")]
+        after: Option<u64>,
+    },
+    /// Make an online backup of the whole registry, including passwords
+    Backup {
+        /// Output file (default: stored on this server, next to the automatic backups)
+        file: Option<PathBuf>,
+    },
+    /// List the backups on this server, newest first
+    Backups,
+    /// Check a backup's integrity and show its origin
+    Check {
+        /// The backup file
+        file: PathBuf,
+    },
+    /// Print a backup's contents, without passwords
+    Dump {
+        /// The backup file
+        file: PathBuf,
+    },
+    /// Restore the desired state from a backup: the configuration, and which groups are online
+    Restore {
+        /// The backup file
+        file: PathBuf,
+        /// Show the effects, but change nothing
+        #[arg(long)]
+        dry_run: bool,
+        /// Do not prompt; required in non-interactive use
+        #[arg(long, conflicts_with = "dry_run")]
+        yes: bool,
+    },
+    /// Manage the local registry: this server's record of its own components
+    #[command(subcommand)]
+    Local(LocalVerb),
+}
+
+pub(super) async fn perform(context: &Context, verb: RegistryVerb) -> Result<(), AppError> {
+    match verb {
+        RegistryVerb::Local(verb) => local::perform(context, verb),
+        RegistryVerb::Get { key } => {
+            context.out.show(&context.connect().await?.registry_get(key).await?, one)
+        }
+        RegistryVerb::List { prefix } => {
+            let (items, revision) = context.connect().await?.registry_list(prefix).await?;
+            context.out.show(&items, |items| list(items, revision, context.out.color))
+        }
+        RegistryVerb::History { prefix, limit } => {
+            let limit = usize::try_from(limit).ok();
+            let changes = context.connect().await?.registry_history(prefix, limit, None).await?;
+            let color = context.out.color;
+            context.out.show(&WithPaths(&changes), |WithPaths(changes)| {
+                tasuki_render::changes(changes, color).join("\n")
+            })
+        }
+        RegistryVerb::Backup { file } => backup::make(context, file).await,
+        RegistryVerb::Backups => backup::list(context),
+        RegistryVerb::Check { file } => backup::check(context, &file),
+        RegistryVerb::Dump { file } => backup::dump(context, &file),
+        RegistryVerb::Restore { file, dry_run, yes } => backup::restore(context, &file, dry_run, yes).await,
+        RegistryVerb::Watch { prefix, after } => watch(context, prefix, after.map(Revision)).await,
+    }
+}
+
+pub(super) fn one(item: &ItemView) -> String {
+    let value = serde_json::to_string_pretty(&item.value).unwrap_or_default();
+    format!("{} (revision {}, {})\n{value}", item.key, item.modified, item.at)
+}
+
+fn list(items: &[ItemView], revision: Revision, color: bool) -> String {
+    let rows: Vec<Vec<Cell>> = items
+        .iter()
+        .map(|item| {
+            vec![item.key.as_str().into(), item.modified.to_string().into(), item.at.to_string().into()]
+        })
+        .collect();
+    format!("{}\nrevision {revision}", table(&["KEY", "REVISION", "CHANGED"], &rows, color))
+}
+
+async fn watch(context: &Context, prefix: String, after: Option<Revision>) -> Result<(), AppError> {
+    let mut changes = context.connect().await?.registry_watch(after, prefix).await?;
+    loop {
+        let watched = changes.next().await?;
+        if watched.gap {
+            context.out.say("earlier changes are no longer kept");
+        }
+        let color = context.out.color;
+        context.out.line(&WithPaths(&watched.change), |WithPaths(change)| {
+            tasuki_render::changes(std::slice::from_ref(*change), color).join("\n")
+        })?;
+    }
+}

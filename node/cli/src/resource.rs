@@ -1,0 +1,333 @@
+//! `tasuki resource add | modify | delete | start | stop | relocate | enable | disable | status`
+
+use std::{
+    path::{Path, PathBuf},
+    process::ExitCode,
+    time::Duration,
+};
+
+use clap::{Subcommand, ValueEnum};
+use tasuki_app::{
+    AppError,
+    resources::{
+        Acted,
+        log::{Asked, PrintedLine},
+    },
+    wall_now,
+};
+use tasuki_core::{
+    ids::{GroupName, ResourceName, ServerName},
+    time::WallTime,
+};
+use tasuki_render::{resources, spans::since};
+use tasuki_rpc::client::{Client, Goal};
+use tasuki_system::printed::harmless;
+
+use super::{
+    Context,
+    args::{Attributes, Editing, SomeAttributes, Waiting},
+    config::show_push,
+    history::Since,
+    output::Style,
+    wait,
+};
+
+/// Polling interval of `log --follow`.
+const FOLLOW_EVERY: Duration = Duration::from_secs(1);
+/// Overlap between polls in milliseconds, to allow for clock skew.
+const CLOCKS_APART: u64 = 2000;
+
+/// `tasuki resource …`
+#[derive(Debug, Subcommand)]
+pub enum ResourceVerb {
+    /// Add a resource to the configuration
+    Add {
+        /// Name of the resource
+        name: String,
+        /// Resource type; `tasuki type list` shows them
+        #[arg(long = "type", value_name = "TYPE", required_unless_present = "file")]
+        type_name: Option<String>,
+        /// Its attributes.
+        #[command(flatten)]
+        attributes: Attributes,
+        /// Also read keys from this TOML file (those of a [[resource]] section)
+        #[arg(long, value_name = "FILE")]
+        file: Option<PathBuf>,
+        /// Dry-run option.
+        #[command(flatten)]
+        edit: Editing,
+    },
+    /// Change attributes of a resource; the others stay unchanged
+    Modify {
+        /// The resource
+        name: String,
+        /// The attributes to change.
+        #[command(flatten)]
+        attributes: SomeAttributes,
+        /// Dry-run option.
+        #[command(flatten)]
+        edit: Editing,
+    },
+    /// Stop a resource and delete it from the configuration
+    Delete {
+        /// The resource
+        name: String,
+        /// Dry-run option.
+        #[command(flatten)]
+        edit: Editing,
+    },
+    /// Start all stopped instances of a resource
+    Start {
+        /// The resource
+        name: String,
+        /// Only the instance on this server
+        #[arg(long, value_name = "SERVER")]
+        on: Option<String>,
+        /// How long to wait for it.
+        #[command(flatten)]
+        wait: Waiting,
+    },
+    /// Stop all running instances of a resource
+    Stop {
+        /// The resource
+        name: String,
+        /// Only the instance on this server
+        #[arg(long, value_name = "SERVER")]
+        on: Option<String>,
+        /// Proceed even if this stops dependent groups or resources
+        #[arg(long)]
+        force: bool,
+        /// How long to wait for it.
+        #[command(flatten)]
+        wait: Waiting,
+    },
+    /// Move one instance to another server
+    Relocate {
+        /// The resource
+        name: String,
+        /// Move the instance on this server; required if several are running
+        #[arg(long, value_name = "SERVER")]
+        from: Option<String>,
+        /// Server to move it to (default: the next allowed one)
+        #[arg(long, value_name = "SERVER")]
+        to: Option<String>,
+        /// Proceed even if this stops dependent groups or resources
+        #[arg(long)]
+        force: bool,
+        /// How long to wait for it.
+        #[command(flatten)]
+        wait: Waiting,
+    },
+    /// Allow a disabled resource to start again
+    Enable {
+        /// The resource
+        name: String,
+    },
+    /// Prevent a resource from starting; running instances keep running
+    Disable {
+        /// The resource
+        name: String,
+    },
+    /// Show the output of a resource's programs from all servers, oldest first
+    Log {
+        /// The resource
+        name: String,
+        /// Only output from this server
+        #[arg(long, value_name = "SERVER")]
+        server: Option<String>,
+        /// Maximum number of lines (default: 100; with --since, all)
+        #[arg(long, short = 'n', value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
+        lines: Option<u32>,
+        /// Only output since WHEN: a duration before now, like 12h, or a time, like "2026-11-22 23:00" (UTC)
+        #[arg(long, value_name = "WHEN", value_parser = since)]
+        since: Option<Since>,
+        /// Keep printing new output
+        #[arg(long, short)]
+        follow: bool,
+    },
+    /// Show where resources run, including those in groups
+    #[command(visible_alias = "list")]
+    Status {
+        /// Only this resource
+        name: Option<String>,
+        /// Output format (default: `list` for one resource, `table` for all)
+        #[arg(long, value_enum, value_name = "FORM")]
+        format: Option<Form>,
+    },
+}
+
+/// Output formats of `resource status`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Form {
+    /// One line per instance, local resources first
+    Table,
+    /// NAME, TYPE, TARGET and STATE of each resource
+    List,
+    /// All details of each instance
+    Full,
+}
+
+pub(super) async fn perform(context: &Context, verb: ResourceVerb) -> Result<ExitCode, AppError> {
+    let client = context.connect().await?;
+    let push = match verb {
+        ResourceVerb::Add { name, type_name, attributes, file, edit } => {
+            let (of, text) = (type_name.unwrap_or_default(), text_of(file.as_deref())?);
+            client.resource_add(name, of, attributes.attributes, text, edit.dry_run).await?
+        }
+        ResourceVerb::Modify { name, attributes, edit } => {
+            client.resource_modify(ResourceName::new(name), attributes.attributes, edit.dry_run).await?
+        }
+        ResourceVerb::Delete { name, edit } => {
+            client.resource_delete(ResourceName::new(name), edit.dry_run).await?
+        }
+        ResourceVerb::Enable { name } => client.resource_enable(ResourceName::new(name)).await?,
+        ResourceVerb::Disable { name } => client.resource_disable(ResourceName::new(name)).await?,
+        ResourceVerb::Start { name, on, wait } => {
+            let (name, on) = (ResourceName::new(name), on.map(ServerName::new));
+            return start(context, &client, name, on, wait).await;
+        }
+        ResourceVerb::Stop { name, on, force, wait } => {
+            let name = ResourceName::new(name);
+            let acted = client.resource_stop(name.clone(), on.map(ServerName::new), force).await?;
+            return follow(context, &client, name, acted, |_| Goal::Offline, wait).await;
+        }
+        ResourceVerb::Relocate { name, from, to, force, wait } => {
+            let (name, from, to) =
+                (ResourceName::new(name), from.map(ServerName::new), to.map(ServerName::new));
+            let acted = client.resource_relocate(name.clone(), from, to.clone(), force).await?;
+            let goal = |acted: &Acted| Goal::Online { on: to.clone(), not_on: acted.from.clone() };
+            return follow(context, &client, name, acted, goal, wait).await;
+        }
+        ResourceVerb::Log { name, server, lines, since, follow } => {
+            let asked = Asked {
+                name: ResourceName::new(name),
+                server: server.map(ServerName::new),
+                lines: match lines {
+                    Some(lines) => usize::try_from(lines).ok(),
+                    None => since.as_ref().map(|_| usize::MAX),
+                },
+                since: since.map_or(WallTime(0), |since| since.begins(wall_now())),
+                here: false,
+            };
+            log(context, &client, asked, follow).await?;
+            return Ok(ExitCode::SUCCESS);
+        }
+        ResourceVerb::Status { name, format } => {
+            status(context, &client, name.map(ResourceName::new), format).await?;
+            return Ok(ExitCode::SUCCESS);
+        }
+    };
+    show_push(context, &push)?;
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Reads the file of `--file`; empty without one.
+pub(super) fn text_of(file: Option<&Path>) -> Result<String, AppError> {
+    let Some(file) = file else { return Ok(String::new()) };
+    std::fs::read_to_string(file).map_err(|error| AppError::File(format!("{}: {error}", file.display())))
+}
+
+async fn start(
+    context: &Context,
+    client: &Client,
+    name: ResourceName,
+    on: Option<ServerName>,
+    waiting: Waiting,
+) -> Result<ExitCode, AppError> {
+    let mut acted = client.resource_start(name.clone(), on.clone()).await?;
+    for later in &acted {
+        if let Some(server) = &later.waits_for {
+            context.out.say(&format!("{} starts when {server} is up", later.unit));
+        }
+    }
+    if !waiting.no_wait {
+        acted.retain(|acted| acted.waits_for.is_none());
+    }
+    let goal = |_: &Acted| Goal::Online { on: on.clone(), not_on: None };
+    follow(context, client, name, acted, goal, waiting).await
+}
+
+/// Waits for each instance, then shows the resource.
+async fn follow(
+    context: &Context,
+    client: &Client,
+    name: ResourceName,
+    acted: Vec<Acted>,
+    goal: impl Fn(&Acted) -> Goal,
+    waiting: Waiting,
+) -> Result<ExitCode, AppError> {
+    if waiting.no_wait {
+        context.out.show(&acted, |acted| {
+            let line = |acted: &Acted| format!("{}: accepted (revision {})", acted.unit, acted.revision);
+            acted.iter().map(line).collect::<Vec<_>>().join("\n")
+        })?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    let goals: Vec<(GroupName, Goal)> = acted.iter().map(|acted| (acted.unit.clone(), goal(acted))).collect();
+    let hint = format!("`tasuki resource status {name}` shows it");
+    if wait::each(context, &goals, waiting.timeout, &hint).await?.is_none() {
+        return Ok(wait::interrupted());
+    }
+    status(context, client, Some(name), Some(Form::Table)).await?;
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn log(context: &Context, client: &Client, mut asked: Asked, follow: bool) -> Result<(), AppError> {
+    let ask = |asked: &Asked| {
+        let Asked { name, server, lines, since, here } = asked.clone();
+        client.resource_log(name, server, lines, since, here)
+    };
+    let printed = ask(&asked).await?;
+    for note in &printed.notes {
+        context.out.say(note);
+    }
+    if !follow {
+        if printed.lines.is_empty() {
+            context.out.say(&format!("{} has no recorded output", asked.name));
+        }
+        return match context.out.json || !printed.lines.is_empty() {
+            true => context.out.show(&printed, |printed| {
+                let lines: Vec<String> = printed.lines.iter().map(|line| shown(context, line)).collect();
+                lines.join("\n")
+            }),
+            false => Ok(()),
+        };
+    }
+    let mut lines = printed.lines;
+    let mut seen: Vec<PrintedLine> = Vec::new();
+    loop {
+        for line in lines.iter().filter(|line| !seen.contains(line)) {
+            context.out.line(line, |line| shown(context, line))?;
+        }
+        if let Some(last) = lines.last() {
+            // Overlap the polls, to catch lines with the same timestamp or from a server whose clock is
+            // slightly behind.
+            asked.since = WallTime(last.at.0.saturating_sub(CLOCKS_APART));
+            seen = lines;
+        }
+        asked.lines = Some(usize::MAX);
+        tokio::time::sleep(FOLLOW_EVERY).await;
+        lines = ask(&asked).await?.lines;
+    }
+}
+
+/// Renders a log line, with the program's own escape sequences neutralised.
+fn shown(context: &Context, line: &PrintedLine) -> String {
+    let text = harmless(line.text.trim_end_matches('\r'), false);
+    let place = format!("{}  {}", line.at, line.server);
+    format!("{}  {text}", Style::Dim.paint(&place, context.out.color))
+}
+
+async fn status(
+    context: &Context,
+    client: &Client,
+    name: Option<ResourceName>,
+    form: Option<Form>,
+) -> Result<(), AppError> {
+    let form = form.unwrap_or(if name.is_some() { Form::List } else { Form::Table });
+    context.out.show(&client.resource_status(name).await?, |views| match form {
+        Form::Table => resources::table(views),
+        Form::List => resources::list(views),
+        Form::Full => resources::full(views),
+    })
+}

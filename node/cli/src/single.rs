@@ -1,0 +1,167 @@
+//! `tasuki single init | open`: a standalone server, implemented as a one-member cluster on the loopback
+//! network.
+
+use std::{collections::BTreeMap, net::IpAddr, path::PathBuf};
+
+use clap::Subcommand;
+use tasuki_app::AppError;
+use tasuki_config::{Origin, rewrite, to_toml};
+use tasuki_core::{
+    config::{ClusterConfig, HeartbeatPath, Network, NetworkUse},
+    ids::{NetworkName, ServerName},
+};
+
+use super::{Context, cluster, config};
+
+/// `tasuki single …`
+#[derive(Debug, Subcommand)]
+pub enum SingleVerb {
+    /// Set up this machine to supervise the services in a file, without a cluster (offline)
+    Init {
+        /// Groups, resources and monitors, as in a cluster configuration; [[group]] sections are enough
+        file: PathBuf,
+        /// Name of this server (default: the machine's host name, without its domain)
+        #[arg(long, value_name = "NAME")]
+        server: Option<String>,
+    },
+    /// Open this server to the network as the first member of a cluster; no service stops
+    Open {
+        /// A network with this server's address, like public=10.1.0.85/24 (repeatable); clients use the one
+        /// named public
+        #[arg(long, required = true, value_name = "NETWORK=ADDRESS/PREFIX")]
+        at: Vec<PlaceArg>,
+        /// Validate, but change nothing
+        #[arg(long)]
+        dry_run: bool,
+    },
+}
+
+/// `public=10.1.0.85/24`
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PlaceArg {
+    network: NetworkName,
+    address: IpAddr,
+    prefix: u8,
+}
+
+impl std::str::FromStr for PlaceArg {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let wrong = || format!("{text:?} is not NETWORK=ADDRESS/PREFIX, like public=10.1.0.85/24");
+        let (network, place) = text.split_once('=').ok_or_else(wrong)?;
+        let (address, prefix) = place.split_once('/').ok_or_else(wrong)?;
+        let address: IpAddr = address.parse().map_err(|_| wrong())?;
+        let longest = if address.is_ipv4() { 32 } else { 128 };
+        let prefix = prefix.parse().ok().filter(|prefix| *prefix <= longest).ok_or_else(wrong)?;
+        if network.is_empty() {
+            return Err(wrong());
+        }
+        Ok(Self { network: network.into(), address, prefix })
+    }
+}
+
+impl PlaceArg {
+    fn network(&self) -> Network {
+        let uses =
+            if self.network.as_str() == "public" { NetworkUse::Public } else { NetworkUse::Interconnect };
+        Network { subnet: first_of(self.address, self.prefix), prefix: self.prefix, uses: vec![uses] }
+    }
+}
+
+fn first_of(address: IpAddr, prefix: u8) -> IpAddr {
+    match address {
+        IpAddr::V4(v4) => {
+            let mask = u32::MAX.checked_shl(32 - u32::from(prefix)).unwrap_or(0);
+            IpAddr::V4((v4.to_bits() & mask).into())
+        }
+        IpAddr::V6(v6) => {
+            let mask = u128::MAX.checked_shl(128 - u32::from(prefix)).unwrap_or(0);
+            IpAddr::V6((v6.to_bits() & mask).into())
+        }
+    }
+}
+
+pub(super) async fn perform(context: &Context, verb: SingleVerb) -> Result<(), AppError> {
+    match verb {
+        SingleVerb::Init { file, server } => {
+            let server = server.map_or_else(host_name, Ok)?;
+            let loaded = config::load_alone(context, &file, &server)?;
+            let servers = loaded.config.servers.len();
+            if servers != 1 {
+                let text =
+                    format!("{} has {servers} servers: use `tasuki cluster init` instead", file.display());
+                return Err(AppError::Invalid(text));
+            }
+            // Put the addresses into the certificate now, for a later `single open`.
+            cluster::found(context, &loaded, &file, ServerName::new(server), own_addresses())
+        }
+        SingleVerb::Open { at, dry_run } => open(context, &at, dry_run).await,
+    }
+}
+
+fn host_name() -> Result<String, AppError> {
+    let name = nix::unistd::gethostname()
+        .map_err(|error| AppError::Failed(format!("cannot read the host name: {error}")))?;
+    Ok(name.to_string_lossy().split('.').next().unwrap_or_default().to_owned())
+}
+
+/// This machine's current non-loopback addresses.
+fn own_addresses() -> Vec<IpAddr> {
+    let all = nix::ifaddrs::getifaddrs().into_iter().flatten().filter_map(|one| one.address);
+    let addresses = all.filter_map(|address| {
+        let v4 = address.as_sockaddr_in().map(|address| IpAddr::V4(address.ip()));
+        v4.or_else(|| address.as_sockaddr_in6().map(|address| IpAddr::V6(address.ip())))
+    });
+    addresses.filter(|address| !address.is_loopback()).collect()
+}
+
+async fn open(context: &Context, at: &[PlaceArg], dry_run: bool) -> Result<(), AppError> {
+    let client = context.connect().await?;
+    let shown = client.config_show().await?;
+    let before: ClusterConfig = serde_json::from_str(&shown.config_json)
+        .map_err(|error| AppError::Failed(format!("the node's answer cannot be read: {error}")))?;
+    let mut after = before.clone();
+    let mut servers = after.servers.values_mut();
+    let (Some(server), None) = (servers.next(), servers.next()) else {
+        return Err(AppError::Invalid(format!(
+            "this is a cluster of {} servers already: `tasuki server add` adds one",
+            before.servers.len()
+        )));
+    };
+    server.addresses = at.iter().map(|place| (place.network.clone(), place.address)).collect();
+    after.settings.networks =
+        at.iter().map(|place| (place.network.clone(), place.network())).collect::<BTreeMap<_, _>>();
+    after.settings.heartbeats =
+        at.iter().map(|place| HeartbeatPath::Lan { network: place.network.clone() }).collect();
+    let origin = Origin::of(&shown.text);
+    let text = rewrite(&Origin::unmark(&shown.text), &before, &after).unwrap_or_else(|| to_toml(&after));
+    let text = origin.map_or_else(|| text.clone(), |origin| origin.mark(&text));
+    let push = client.config_push(text, "the opened configuration".to_owned(), dry_run).await?;
+    config::show_push(context, &push)?;
+    if !dry_run {
+        context.out.say("\nFor each other server:  tasuki server add NAME --at NETWORK=ADDRESS");
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn a_place_is_an_address_with_its_network() {
+        let place: PlaceArg = "public=10.1.7.85/20".parse().unwrap();
+        assert_eq!(
+            (place.network().subnet.to_string().as_str(), place.network().uses[0]),
+            ("10.1.0.0", NetworkUse::Public)
+        );
+        let place: PlaceArg = "x=fd00::1:2/64".parse().unwrap();
+        assert_eq!(place.network().subnet.to_string(), "fd00::");
+        assert_eq!("x=10.1.7.85/0".parse::<PlaceArg>().unwrap().network().subnet.to_string(), "0.0.0.0");
+        for wrong in ["", "10.1.0.85", "a=10.1.0.85", "a=10.1.0.85/33", "=10.1.0.85/24", "a=b/24"] {
+            assert!(wrong.parse::<PlaceArg>().unwrap_err().contains("public=10.1.0.85/24"), "{wrong}");
+        }
+    }
+}

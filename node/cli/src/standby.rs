@@ -1,0 +1,140 @@
+//! `tasuki server standby`: reports which groups cannot move, then waits until the others have left.
+
+use std::{
+    collections::BTreeSet,
+    process::ExitCode,
+    time::{Duration, Instant},
+};
+
+use serde_json::json;
+use tasuki_app::{
+    AppError,
+    plan::{Plan, Supposed},
+    status::{ClusterStatus, GroupStatus},
+};
+use tasuki_core::ids::{GroupName, ServerName};
+
+use super::{
+    Context,
+    args::Waiting,
+    wait::{ProgressLine, interrupted, patiently},
+};
+
+/// Polling interval.
+const BEAT: Duration = Duration::from_millis(200);
+
+/// A server that is being drained.
+pub(super) struct Emptied {
+    server: ServerName,
+    force: bool,
+    /// The groups that cannot move away.
+    stays: BTreeSet<GroupName>,
+}
+
+impl Emptied {
+    /// Simulates the standby to find the groups that would stay.
+    pub(super) async fn foresee(
+        context: &Context,
+        server: ServerName,
+        force: bool,
+    ) -> Result<Self, AppError> {
+        let stays = staying(context, &server).await?;
+        Ok(Self { server, force, stays })
+    }
+
+    /// Puts the server on standby, and waits as `waiting` specifies.
+    pub(super) async fn on_standby(
+        &self,
+        context: &Context,
+        lasts: Option<Duration>,
+        because: String,
+        waiting: Waiting,
+    ) -> Result<ExitCode, AppError> {
+        let Self { server, force, stays } = self;
+        for group in stays {
+            context.out.say(&if *force {
+                format!("{group} stops: it, or a group that must run with it, can run nowhere else now")
+            } else {
+                format!(
+                    "{group} stays on {server}: it, or a group that must run with it, can run nowhere else now (`tasuki \
+                     explain {group}` says more, --force stops it)"
+                )
+            });
+        }
+        let client = context.connect().await?;
+        let accepted = client.server_standby(server.clone(), lasts, *force, because).await?;
+        let revision = accepted.revision;
+        if waiting.no_wait {
+            let value = json!({ "revision": revision });
+            context.out.show(&value, |_| format!("{server} is on standby (revision {revision})"))?;
+            return Ok(ExitCode::SUCCESS);
+        }
+        let late = format!("{server} still has groups that should leave it");
+        let hint = "`tasuki server list` shows it";
+        let following = self.follow(context);
+        let Some(left) = patiently(context, waiting.timeout, &late, hint, following).await? else {
+            return Ok(interrupted());
+        };
+        let value = json!({ "revision": revision, "stays": left });
+        context.out.show(&value, |_| {
+            let names: Vec<&str> = left.iter().map(GroupName::as_str).collect();
+            let has = if names.is_empty() { "no group".to_owned() } else { names.join(", ") };
+            format!("{server} is on standby and has {has} (revision {revision})")
+        })?;
+        Ok(ExitCode::SUCCESS)
+    }
+
+    /// Waits until every movable group has left; returns those that stay.
+    async fn follow(&self, context: &Context) -> Result<BTreeSet<GroupName>, AppError> {
+        let mut line = ProgressLine::new(context.out.json);
+        let began = Instant::now();
+        let done = loop {
+            let now = match context.connect().await?.cluster_status().await {
+                Ok(now) => now,
+                Err(error) => break Err(error),
+            };
+            if !now.servers.iter().any(|one| one.name == self.server && one.standby) {
+                break Err(AppError::Failed(format!("the standby of {} was cancelled", self.server)));
+            }
+            let here: BTreeSet<GroupName> = on(&now, &self.server).map(|group| group.name.clone()).collect();
+            let leaving: Vec<&str> =
+                on(&now, &self.server).filter(|group| group.releasing).map(|g| g.name.as_str()).collect();
+            // The set of movable groups may have changed since the simulation.
+            if here.is_empty()
+                || leaving.is_empty() && !self.force && here.is_subset(&staying(context, &self.server).await?)
+            {
+                break Ok(here);
+            }
+            let what = if leaving.is_empty() { "the next group".to_owned() } else { leaving.join(", ") };
+            line.say(&format!(
+                "{} is waiting for {what} to leave ({} s)",
+                self.server,
+                began.elapsed().as_secs()
+            ));
+            tokio::time::sleep(BEAT).await;
+        };
+        line.end();
+        done
+    }
+}
+
+fn on<'a>(now: &'a ClusterStatus, server: &'a ServerName) -> impl Iterator<Item = &'a GroupStatus> {
+    now.groups.iter().filter(move |group| group.server.as_ref() == Some(server))
+}
+
+/// The groups that would stay on a server if it were put on standby now.
+async fn staying(context: &Context, server: &ServerName) -> Result<BTreeSet<GroupName>, AppError> {
+    let client = context.connect().await?;
+    let now = client.cluster_status().await?;
+    let supposed = Supposed { standby: vec![server.clone()], ..Supposed::default() };
+    let plan = client.plan_forecast(supposed, String::new()).await?;
+    let leaves = |plan: &Plan, group: &GroupName| {
+        plan.steps.iter().any(|step| {
+            step.kind == "release"
+                && step.group.as_ref() == Some(group)
+                && step.server.as_ref() == Some(server)
+        })
+    };
+    let stays = on(&now, server).filter(|group| !group.releasing && !leaves(&plan, &group.name));
+    Ok(stays.map(|group| group.name.clone()).collect())
+}

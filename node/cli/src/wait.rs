@@ -1,0 +1,130 @@
+//! Waits for an operation to complete. Ctrl-C stops the waiting, never the operation.
+
+use std::{
+    io::{IsTerminal as _, Write as _},
+    process::ExitCode,
+    time::Duration,
+};
+
+use tasuki_app::{AppError, status::GroupStatus, wall_now};
+use tasuki_core::ids::GroupName;
+use tasuki_rpc::client::Goal;
+use tasuki_system::printed::harmless;
+use tokio::time::timeout;
+
+use super::Context;
+
+/// The exit code after Ctrl-C.
+const INTERRUPTED: u8 = 130;
+
+/// Waits until the group reaches its goal or fails to, the limit passes, or Ctrl-C is pressed.
+pub(super) async fn until(
+    context: &Context,
+    group: GroupName,
+    goal: Goal,
+    limit: Option<Duration>,
+) -> Result<ExitCode, AppError> {
+    let hint = format!("`tasuki group status {group}` shows it");
+    let goals = [(group, goal)];
+    let Some(reached) = each(context, &goals, limit, &hint).await? else { return Ok(interrupted()) };
+    for status in &reached {
+        context.out.show(status, |status| tasuki_render::group(status, wall_now(), context.out.color))?;
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// The exit code of an interrupted wait.
+pub(super) fn interrupted() -> ExitCode {
+    ExitCode::from(INTERRUPTED)
+}
+
+/// Like [`until`] for several groups. After Ctrl-C it prints `hint` and returns `None`.
+pub(super) async fn each(
+    context: &Context,
+    goals: &[(GroupName, Goal)],
+    limit: Option<Duration>,
+    hint: &str,
+) -> Result<Option<Vec<GroupStatus>>, AppError> {
+    let waiting = async {
+        let mut reached = Vec::new();
+        for (group, goal) in goals {
+            let mut line = ProgressLine::new(context.out.json);
+            let done = context.place().until(group, goal, &mut |text| line.say(text)).await;
+            line.end();
+            reached.push(done?);
+        }
+        Ok(reached)
+    };
+    let names: Vec<&str> = goals.iter().map(|(group, _)| group.as_str()).collect();
+    let late = format!("group {} has not reached the requested state", names.join(", "));
+    patiently(context, limit, &late, hint, waiting).await
+}
+
+/// Awaits `waiting` for at most `limit`; `None` after Ctrl-C.
+pub(super) async fn patiently<T>(
+    context: &Context,
+    limit: Option<Duration>,
+    late: &str,
+    hint: &str,
+    waiting: impl Future<Output = Result<T, AppError>>,
+) -> Result<Option<T>, AppError> {
+    let limited = async {
+        match limit {
+            Some(limit) => timeout(limit, waiting)
+                .await
+                .unwrap_or_else(|_| Err(AppError::TookTooLong(format!("{late} after {limit:?}")))),
+            None => waiting.await,
+        }
+    };
+    tokio::select! {
+        biased;
+        done = limited => done.map(Some),
+        _ = tokio::signal::ctrl_c() => {
+            context.out.say(&format!("stopped waiting; the operation continues: {hint}"));
+            Ok(None)
+        }
+    }
+}
+
+/// Awaits `work`, and shows the elapsed time on a terminal from two seconds on.
+pub(super) async fn counting<T>(context: &Context, what: &str, work: impl Future<Output = T>) -> T {
+    let mut line = ProgressLine::new(context.out.json);
+    let mut work = std::pin::pin!(work);
+    for second in 1_u32.. {
+        if let Ok(done) = timeout(Duration::from_secs(1), &mut work).await {
+            line.end();
+            return done;
+        }
+        if second > 1 {
+            line.say(&format!("{what}: {second} s"));
+        }
+    }
+    work.await
+}
+
+/// A status line that is overwritten in place; it is shown only on a terminal.
+pub(super) struct ProgressLine {
+    shown: bool,
+    last: String,
+}
+
+impl ProgressLine {
+    pub(super) fn new(json: bool) -> Self {
+        Self { shown: !json && std::io::stderr().is_terminal(), last: String::new() }
+    }
+
+    pub(super) fn say(&mut self, text: &str) {
+        if self.shown && text != self.last {
+            eprint!("\r\u{1b}[K{}", harmless(text, false));
+            let _ = std::io::stderr().flush();
+            text.clone_into(&mut self.last);
+        }
+    }
+
+    pub(super) fn end(&mut self) {
+        if self.shown && !self.last.is_empty() {
+            eprint!("\r\u{1b}[K");
+            self.last.clear();
+        }
+    }
+}

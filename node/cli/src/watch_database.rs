@@ -1,0 +1,288 @@
+//! `tasuki watch-database`: probes a database in the foreground, and exits when it stops responding. Run as a
+//! background program (`wait = false`) under a `pid` monitor, its exit triggers the database's recovery.
+
+use std::{
+    io::{self, Read as _, Write as _},
+    net::Ipv6Addr,
+    os::{
+        linux::net::SocketAddrExt as _,
+        unix::net::{SocketAddr, UnixListener as StdListener, UnixStream as StdStream},
+    },
+    process::ExitCode,
+    time::Duration,
+};
+
+use tasuki_app::{AppError, error::Exit, wall_now};
+use tasuki_core::{
+    config::{TypedConfig, Value},
+    monitor::{LookError, LookOrder},
+};
+use tasuki_probes::{Places, look, look_here};
+use tokio::{
+    net::{UnixListener, UnixStream},
+    time::{Instant, sleep_until},
+};
+
+use super::{
+    args::{Options, WatchDatabaseArgs},
+    output::Output,
+};
+
+/// Runs a watcher, or stops one.
+#[must_use]
+pub fn run(options: &Options, arguments: WatchDatabaseArgs) -> ExitCode {
+    let out = Output::new(options.json, options.color);
+    let done = match arguments.stop {
+        Some(wait) => stop(&out, &arguments.id, wait),
+        None => watch(&out, arguments),
+    };
+    match done {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => out.fail(&error),
+    }
+}
+
+/// The database to probe. Each query uses a new session.
+#[derive(Clone, Debug, PartialEq)]
+struct Database {
+    kind: &'static str,
+    values: Vec<(&'static str, Value)>,
+}
+
+impl Database {
+    /// Parses `KIND://ADDRESS[:PORT][/DATABASE]` or `KIND:///PATH/OF/A/SOCKET`.
+    fn parse(connect: &str) -> Result<Self, String> {
+        let expected = "expected postgresql://ADDRESS[:PORT][/DATABASE], the same with mysql://, or \
+                        postgresql:///PATH/OF/ITS/SOCKET";
+        let wrong = || format!("{connect:?} is not a database address; {expected}");
+        let (scheme, rest) = connect.split_once("://").ok_or_else(wrong)?;
+        let kind = match scheme {
+            "postgresql" | "postgres" => "postgresql",
+            "mysql" | "mariadb" => "mysql",
+            _ => return Err(wrong()),
+        };
+        let text = |text: &str| Value::String(text.to_owned());
+        if rest.starts_with('/') {
+            return Ok(Self { kind, values: vec![("address", text(rest))] });
+        }
+        let (place, database) = rest.split_once('/').unwrap_or((rest, ""));
+        let (address, port) = match place.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
+            Some((address, port)) => (address, port.strip_prefix(':')),
+            None if place.parse::<Ipv6Addr>().is_ok() => (place, None),
+            None => place.split_once(':').map_or((place, None), |(address, port)| (address, Some(port))),
+        };
+        if address.is_empty() {
+            return Err(wrong());
+        }
+        let mut values = vec![("address", text(address))];
+        if let Some(port) = port {
+            let port: u16 = port.parse().map_err(|_| wrong())?;
+            values.push(("port", Value::Integer(port.into())));
+        }
+        if !database.is_empty() {
+            values.push(("database", text(database)));
+        }
+        Ok(Self { kind, values })
+    }
+
+    /// The queries that write `beat` to the watcher's row and read it back.
+    fn queries(&self, table: &str, id: &str, beat: u64) -> Vec<String> {
+        let made = format!("CREATE TABLE IF NOT EXISTS {table} (id VARCHAR(64) PRIMARY KEY, beat BIGINT)");
+        let read = format!("SELECT beat FROM {table} WHERE id = '{id}'");
+        match self.kind {
+            // One request, and so one transaction.
+            "postgresql" => vec![format!(
+                "{made}; DELETE FROM {table} WHERE id = '{id}'; INSERT INTO {table} VALUES ('{id}', {beat}); {read}"
+            )],
+            _ => vec![made, format!("REPLACE INTO {table} VALUES ('{id}', {beat})"), read],
+        }
+    }
+
+    fn order(&self, user: &str, password: &str, query: String, limit: Duration) -> LookOrder {
+        let given = [("user", user.to_owned()), ("password", password.to_owned()), ("query", query)];
+        let given = given.into_iter().map(|(key, text)| (key, Value::String(text)));
+        let values = self.values.iter().cloned().chain(given).map(|(key, value)| (key.to_owned(), value));
+        let what =
+            TypedConfig { name: self.kind.into(), values: values.collect(), per_server: Default::default() };
+        LookOrder { what, program: None, limit, for_lease: false }
+    }
+}
+
+/// Checks that a name is safe to put into a query unquoted.
+fn plain(what: &str, name: &str, also: &[char]) -> Result<(), AppError> {
+    let fits = |c: char| c.is_ascii_alphanumeric() || c == '_' || also.contains(&c);
+    if !name.is_empty() && name.len() <= 64 && name.chars().all(fits) {
+        return Ok(());
+    }
+    let also: String = also.iter().map(|c| format!(" `{c}`")).collect();
+    Err(AppError::Invalid(format!("{name:?} is not a valid {what}: at most 64 letters, digits, `_`{also}")))
+}
+
+fn watch(out: &Output, arguments: WatchDatabaseArgs) -> Result<(), AppError> {
+    let WatchDatabaseArgs { id, connect, user, password, table, interval, retries, reply, .. } = arguments;
+    plain("watcher name", &id, &['-', '.'])?;
+    plain("table name", &table, &['.'])?;
+    let connect = connect.unwrap_or_default();
+    let database = Database::parse(&connect).map_err(AppError::Invalid)?;
+    let user = user.unwrap_or_else(|| match database.kind {
+        "postgresql" => "postgres".to_owned(),
+        _ => "root".to_owned(),
+    });
+    let order = |query| {
+        database.order(&user, &password.clone().unwrap_or_default(), query, Duration::from_secs(reply.into()))
+    };
+    let of = look(database.kind).map(|look| (look.check)(&order(String::new()).what));
+    if let Some(Err(fault)) = of {
+        return Err(AppError::Invalid(format!("{} of {connect:?} {}", fault.key, fault.why)));
+    }
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(|error| AppError::Failed(format!("cannot start: {error}")))?;
+    let watched = async {
+        let told_to_end = Door::open(&id)?;
+        let looking = async {
+            let mut bad = 0;
+            loop {
+                let next = Instant::now() + Duration::from_secs(interval.into());
+                let mut found = Ok(());
+                for query in database.queries(&table, &id, wall_now().0) {
+                    found = look_here(order(query), Places::default()).await.map(drop);
+                    if found.is_err() {
+                        break;
+                    }
+                }
+                match found {
+                    Ok(()) => bad = 0,
+                    Err(LookError::NotRun(why)) => return AppError::Invalid(why),
+                    Err(error) => {
+                        bad += 1;
+                        out.say(&format!("{id}: {error} ({bad} of {})", retries + 1));
+                        if bad > retries {
+                            return gone(&id, &error);
+                        }
+                    }
+                }
+                sleep_until(next).await;
+            }
+        };
+        tokio::select! {
+            error = looking => Err(error),
+            // Keep the connection open: `--stop` detects the exit when it closes.
+            who = told_to_end.knock() => { std::mem::forget(who); Ok(()) }
+        }
+    };
+    let done = runtime.block_on(watched);
+    runtime.shutdown_background();
+    done
+}
+
+fn gone(id: &str, error: &LookError) -> AppError {
+    AppError::Coded {
+        code: "TSK-1795".to_owned(),
+        message: format!("{id}: the database is not responding: {error}"),
+        remedy: "check the database and its log; the watcher has exited so that a `pid` monitor notices"
+            .to_owned(),
+        exit: Exit::Failed,
+    }
+}
+
+/// The abstract socket on which a watcher receives `--stop`. There is one per name, and it disappears with
+/// the process.
+struct Door(UnixListener);
+
+fn address(id: &str) -> io::Result<SocketAddr> {
+    SocketAddr::from_abstract_name(format!("tasuki-watch-database/{id}"))
+}
+
+impl Door {
+    fn open(id: &str) -> Result<Self, AppError> {
+        let opened = address(id).and_then(|address| StdListener::bind_addr(&address)).and_then(|listener| {
+            listener.set_nonblocking(true)?;
+            UnixListener::from_std(listener)
+        });
+        opened.map(Self).map_err(|error| match error.kind() {
+            io::ErrorKind::AddrInUse => AppError::Coded {
+                code: "TSK-1796".to_owned(),
+                message: format!("a watcher named {id} is already running"),
+                remedy: format!("use another name, or stop it with `tasuki watch-database {id} --stop`"),
+                exit: Exit::Refused,
+            },
+            _ => AppError::Failed(format!("cannot listen for `--stop`: {error}")),
+        })
+    }
+
+    /// Waits for a connection from the same user or root.
+    async fn knock(&self) -> UnixStream {
+        loop {
+            if let Ok((who, _)) = self.0.accept().await
+                && who.peer_cred().is_ok_and(|who| [0, nix::unistd::geteuid().as_raw()].contains(&who.uid()))
+            {
+                return who;
+            }
+        }
+    }
+}
+
+/// Stops a watcher. It is no error if none is running, so that stop scripts are idempotent.
+fn stop(out: &Output, id: &str, wait: u32) -> Result<(), AppError> {
+    plain("watcher name", id, &['-', '.'])?;
+    let mut door = match address(id).and_then(|address| StdStream::connect_addr(&address)) {
+        Ok(door) => door,
+        Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
+            out.say(&format!("no watcher named {id} is running"));
+            return Ok(());
+        }
+        Err(error) => return Err(AppError::Failed(format!("cannot stop {id}: {error}"))),
+    };
+    let asked = door.write_all(b"end\n");
+    if wait == 0 {
+        return asked.map_err(|error| AppError::Failed(format!("cannot stop {id}: {error}")));
+    }
+    let limit = door.set_read_timeout(Some(Duration::from_secs(wait.into())));
+    match limit.and_then(|()| door.read(&mut [0])) {
+        Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+            Err(AppError::TookTooLong(format!("{id} did not exit within {wait} s")))
+        }
+        _ => Ok(()), // the watcher has closed the connection
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_database_is_named_by_its_address() {
+        let text = |text: &str| Value::String(text.to_owned());
+        for (connect, kind, values) in [
+            ("postgresql://db.example.com", "postgresql", vec![("address", text("db.example.com"))]),
+            (
+                "mariadb://10.1.0.88:3307/shop",
+                "mysql",
+                vec![
+                    ("address", text("10.1.0.88")),
+                    ("port", Value::Integer(3307)),
+                    ("database", text("shop")),
+                ],
+            ),
+            (
+                "postgres://[fd01::1]:5433",
+                "postgresql",
+                vec![("address", text("fd01::1")), ("port", Value::Integer(5433))],
+            ),
+            ("mysql://fd01::1/a", "mysql", vec![("address", text("fd01::1")), ("database", text("a"))]),
+            ("mysql:///run/mysqld/mysqld.sock", "mysql", vec![("address", text("/run/mysqld/mysqld.sock"))]),
+        ] {
+            assert_eq!(Database::parse(connect), Ok(Database { kind, values }), "{connect}");
+        }
+        for wrong in ["", "orcl", "oracle://db", "mysql://", "mysql://a:b", "mysql://a:99999"] {
+            assert!(Database::parse(wrong).is_err_and(|why| why.contains("postgresql://")), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn names_that_would_end_a_query_are_refused() {
+        for (table, fits) in [("watch", true), ("monitoring.watch", true), ("a; DROP", false), ("", false)] {
+            assert_eq!(plain("table name", table, &['.']).is_ok(), fits, "{table}");
+        }
+    }
+}

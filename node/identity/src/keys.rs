@@ -1,0 +1,243 @@
+//! This server's key sets: one normally, two during a key rotation. Listeners and clients fetch them for each
+//! use, so that keys change without a restart.
+
+use std::{fmt, sync::Arc};
+
+use ring::hmac;
+use tasuki_core::{ids::Fingerprint, registry::keys::Held};
+use tokio::sync::watch;
+use tokio_rustls::rustls::{
+    self, RootCertStore,
+    crypto::ring::sign::any_supported_type,
+    pki_types::{CertificateDer, PrivateKeyDer, UnixTime, pem::PemObject as _},
+    server::{
+        ClientHello, ResolvesServerCert, WebPkiClientVerifier,
+        danger::{ClientCertVerified, ClientCertVerifier},
+    },
+    sign::CertifiedKey,
+};
+
+use super::{
+    IdentityError, Registered,
+    answering::Answering,
+    caller::{Caller, names_of},
+    dates::in_any_year,
+    folder::Folder,
+    next_certificate::Renewed,
+    pki::{self, Pki},
+    tls::choose_provider,
+};
+
+/// The current key sets, with the verifiers derived from them.
+pub struct Ring {
+    pub(super) held: Held<Arc<Pki>>,
+    /// Verifies client certificates against the trusted CAs.
+    pub(super) signed: Arc<dyn ClientCertVerifier>,
+    authorities: RootCertStore,
+    /// The certificate and key that this server presents.
+    shown: Arc<CertifiedKey>,
+    links: Links,
+}
+
+impl Ring {
+    pub fn new(held: Held<Arc<Pki>>) -> Result<Self, IdentityError> {
+        choose_provider();
+        let wrong = |error: &dyn fmt::Display| IdentityError::Crypto(error.to_string());
+        let mut authorities = RootCertStore::empty();
+        for pki in held.trusted() {
+            for certificate in pki::certificates(&pki.ca_pem).map_err(IdentityError::Crypto)? {
+                authorities.add(certificate).map_err(|error| wrong(&error))?;
+            }
+        }
+        let signed = WebPkiClientVerifier::builder(Arc::new(authorities.clone())).build();
+        let used = held.used();
+        let key = PrivateKeyDer::from_pem_slice(used.server_key.as_bytes()).map_err(|error| wrong(&error))?;
+        let key = any_supported_type(&key).map_err(|error| wrong(&error))?;
+        let chain = pki::certificates(&used.server_pem).map_err(IdentityError::Crypto)?;
+        let link = |pki: &Arc<Pki>| hmac::Key::new(hmac::HMAC_SHA256, &pki.link_key);
+        Ok(Self {
+            signed: signed.map_err(|error| wrong(&error))?,
+            authorities,
+            shown: Arc::new(CertifiedKey::new(chain, key)),
+            links: Links { used: link(used), other: held.trusted().get(1).map(|other| link(other)) },
+            held,
+        })
+    }
+
+    /// Verifies a certificate against the trusted CAs. A member's validity dates are ignored.
+    pub fn check(
+        &self,
+        certificate: &CertificateDer<'_>,
+        chain: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, rustls::Error> {
+        let is_member = matches!(names_of(certificate), Ok((Caller::Server(_), _)));
+        self.signed.verify_client_cert(certificate, chain, if is_member { in_any_year() } else { now })
+    }
+
+    /// The PEM certificates of all trusted CAs.
+    pub fn authorities(&self) -> String {
+        self.held.trusted().into_iter().map(|pki| pki.ca_pem.as_str()).collect()
+    }
+}
+
+/// The current keys, shared by all clones of the identity.
+#[derive(Clone)]
+pub(super) struct Keys {
+    ring: Arc<watch::Sender<Arc<Ring>>>,
+    /// The registry's view of other parties' keys.
+    pub registered: Registered,
+}
+
+impl Keys {
+    pub fn new(held: Held<Arc<Pki>>) -> Result<Self, IdentityError> {
+        let ring = Arc::new(watch::Sender::new(Arc::new(Ring::new(held)?)));
+        Ok(Self { ring, registered: Registered::default() })
+    }
+
+    pub fn one(pki: Pki) -> Result<Self, IdentityError> {
+        Self::new(Held { first: Arc::new(pki), second: None })
+    }
+
+    pub fn now(&self) -> Arc<Ring> {
+        self.ring.borrow().clone()
+    }
+
+    pub fn changes(&self) -> watch::Receiver<Arc<Ring>> {
+        self.ring.subscribe()
+    }
+
+    /// The server verifier for calls to other members.
+    pub fn answering(&self) -> Result<Answering, IdentityError> {
+        Answering::of(self.now().authorities.clone(), self.registered.clone())
+    }
+
+    /// Stores new key sets and switches to them.
+    pub fn change(&self, folder: &Folder, held: Held<Arc<Pki>>) -> Result<(), IdentityError> {
+        let ring = Ring::new(held)?;
+        folder.store_keys(&ring.held)?;
+        self.ring.send_replace(Arc::new(ring));
+        Ok(())
+    }
+
+    /// Stores a new server key and its certificates, and switches to them.
+    pub fn renew(
+        &self,
+        folder: &Folder,
+        renewed: &Renewed,
+        held: Held<Arc<Pki>>,
+    ) -> Result<(), IdentityError> {
+        let ring = Ring::new(held)?;
+        folder.store_renewed(renewed)?;
+        self.ring.send_replace(Arc::new(ring));
+        Ok(())
+    }
+
+    /// The CA fingerprint of each key set.
+    pub fn known(&self) -> Held<Fingerprint> {
+        let held = &self.now().held;
+        let name = |pki: &Arc<Pki>| Fingerprint::new(pki.fingerprint.as_str());
+        Held {
+            first: name(&held.first),
+            second: held.second.as_ref().map(|(pki, stage)| (name(pki), *stage)),
+        }
+    }
+}
+
+/// Signals key changes, so that TLS configurations and connections can be rebuilt.
+pub struct KeyChanges {
+    ring: watch::Receiver<Arc<Ring>>,
+    trusted: String,
+}
+
+impl KeyChanges {
+    pub(super) fn of(keys: &Keys) -> Self {
+        Self { ring: keys.changes(), trusted: keys.now().authorities() }
+    }
+
+    /// Whether the keys have changed since the last call.
+    pub fn have_changed(&mut self) -> bool {
+        let changed = self.ring.has_changed().unwrap_or(false);
+        self.ring.mark_unchanged();
+        changed
+    }
+
+    /// Waits until the list of trusted CAs, or its order, changes.
+    pub async fn of_authorities(&mut self) {
+        loop {
+            if self.ring.changed().await.is_err() {
+                std::future::pending().await // the keys can no longer change
+            }
+            let trusted = self.ring.borrow_and_update().authorities();
+            if trusted != self.trusted {
+                self.trusted = trusted;
+                return;
+            }
+        }
+    }
+}
+
+impl fmt::Debug for Keys {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.known().fmt(f)
+    }
+}
+
+impl ResolvesServerCert for Keys {
+    fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        Some(self.now().shown.clone())
+    }
+}
+
+/// The HMAC keys for heartbeats.
+#[derive(Clone)]
+struct Links {
+    /// Signs outgoing heartbeats.
+    used: hmac::Key,
+    /// Also accepted, during a key rotation.
+    other: Option<hmac::Key>,
+}
+
+/// A handle to the current HMAC keys for heartbeats.
+#[derive(Clone)]
+pub struct LinkKeys(Source);
+
+#[derive(Clone)]
+enum Source {
+    Ring(watch::Receiver<Arc<Ring>>),
+    Fixed(Box<Links>),
+}
+
+impl LinkKeys {
+    pub(super) fn of(keys: &Keys) -> Self {
+        Self(Source::Ring(keys.changes()))
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub fn fixed(key: &[u8; 32]) -> Self {
+        Self(Source::Fixed(Box::new(Links { used: hmac::Key::new(hmac::HMAC_SHA256, key), other: None })))
+    }
+
+    fn with<T>(&self, act: impl FnOnce(&Links) -> T) -> T {
+        match &self.0 {
+            Source::Ring(ring) => act(&ring.borrow().links),
+            Source::Fixed(links) => act(links),
+        }
+    }
+
+    /// Computes the HMAC of an outgoing message.
+    #[must_use]
+    pub fn sign(&self, content: &[u8]) -> hmac::Tag {
+        self.with(|links| hmac::sign(&links.used, content))
+    }
+
+    /// Whether the HMAC is valid under either key.
+    #[must_use]
+    pub fn have_signed(&self, content: &[u8], tag: &[u8]) -> bool {
+        self.with(|links| {
+            let mut keys = [Some(&links.used), links.other.as_ref()].into_iter().flatten();
+            keys.any(|key| hmac::verify(key, content, tag).is_ok())
+        })
+    }
+}

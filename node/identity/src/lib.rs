@@ -1,0 +1,354 @@
+//! This server's identity and the cluster's PKI, for mutual TLS (mTLS).
+//!
+//! Everything is stored in `<data>/identity/`:
+//!
+//! | file | content | also held by |
+//! |---|---|---|
+//! | `identity.json` | server, Raft id, cluster ID (lineage), cluster name | – |
+//! | `incarnation` | the number of node starts | – |
+//! | `ca.pem`, `ca.key` | the cluster's certificate authority (CA) | every server, so that any can serve a join; a witness lacks the key |
+//! | `server.pem`, `server.key` | this server's certificate chain and key | – |
+//! | `link.key` | the 32-byte HMAC key for heartbeats | every server |
+//! | `second.json` | during a key rotation: the next CA and its key set | every server |
+//! | `renewed.json` | briefly: this server's next key and certificates, until they are installed | – |
+//! | `joining.key` | the key of a join in progress | – |
+//! | `admin.pem`, `admin.key` | an administrator's certificate, on the founding server only | operators who copy it |
+//!
+//! A certificate encodes its holder and role (`kiki.server.tasuki`, `aoi.admin.operator.tasuki`) and its
+//! cluster ID (`<lineage>.lineage.tasuki`) as DNS names, which every TLS library can check and display. The
+//! organisation field repeats the cluster ID for people.
+//!
+//! Other operators get expiring certificates from `tasuki cluster certificate`, each in its own directory.
+//!
+//! Server certificates expire after a year, and each server renews its own, with a new key, well before that.
+//! The expiry is for browsers and third-party clients. Members ignore each other's dates, so that a forgotten
+//! expiry cannot stop the cluster. Instead, the registry records which keys are valid, by fingerprint, and
+//! removing a server revokes its key. The CA certificate does not expire, because clients install it
+//! manually.
+
+mod answering;
+mod authority;
+mod caller;
+mod clients;
+mod dates;
+mod error;
+mod folder;
+mod hand_out;
+mod keys;
+mod new_keys;
+mod next_certificate;
+mod password;
+mod pki;
+mod registered;
+mod serve_error;
+mod signing;
+mod tls;
+mod token;
+mod vouching;
+mod welcome;
+
+use std::{fmt, net::IpAddr, path::Path, sync::Arc, time::Duration};
+
+use serde::{Deserialize, Serialize};
+use tasuki_core::{
+    format::Format,
+    ids::{Fingerprint, Incarnation, Lineage, RaftId, ServerName},
+    registry::State,
+    time::WallTime,
+};
+use tokio::sync::watch;
+
+pub use self::{
+    authority::{Authority, verify_authority},
+    caller::{Caller, Role, caller_from_certificates, caller_of, key_of, vouched_for},
+    error::IdentityError,
+    folder::{identity_folder, next_incarnation},
+    hand_out::replace,
+    keys::{KeyChanges, LinkKeys},
+    new_keys::{Made, NextKeys, Offer},
+    next_certificate::{NextKey, end_of},
+    password::{digest_of, is_known_by},
+    pki::{Credentials, key_sent},
+    registered::{Registered, is_good},
+    serve_error::ServeError,
+    tls::{explain_tls, server_domain},
+    token::Token,
+    vouching::Voucher,
+    welcome::{Admitted, KeyRequest, Welcome},
+};
+use self::{folder::Folder, keys::Keys, pki::Pki};
+
+/// The Raft id of the server that founds a cluster.
+pub const FOUNDER: RaftId = RaftId(1);
+
+/// Validates an operator's name, for use in certificates and the history.
+///
+/// # Errors
+/// If it is not a valid DNS label.
+pub fn check_name(name: &str) -> Result<(), IdentityError> {
+    pki::check_label("operator", name)
+}
+
+/// What identifies a server, apart from its keys.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Facts {
+    /// The format version of the identity directory.
+    #[serde(default)]
+    format: Format,
+    server: ServerName,
+    raft_id: RaftId,
+    lineage: Lineage,
+    cluster: String,
+}
+
+/// This server's identity and keys. `Debug` omits the keys.
+#[derive(Clone)]
+pub struct Identity {
+    facts: Facts,
+    /// Shared by all clones, so that a change reaches every part of the node.
+    keys: Keys,
+}
+
+impl fmt::Debug for Identity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Identity").field("facts", &self.facts).finish_non_exhaustive()
+    }
+}
+
+/// Founds a cluster: generates its cluster ID, CA and link key, and certificates for this server and an
+/// administrator, in `<data>/identity`.
+///
+/// # Errors
+/// If `data` already holds an identity or cannot be written, or a name is invalid in a certificate.
+pub fn create_cluster(
+    data: &Path,
+    cluster: &str,
+    server: &ServerName,
+    addresses: &[IpAddr],
+) -> Result<Identity, IdentityError> {
+    let folder = Folder::create(data)?;
+    let lineage = Lineage::new(pki::hex(&pki::random::<16>()?));
+    let (pki, admin) = Pki::create(cluster, &lineage, server, addresses)?;
+    let identity = Identity {
+        facts: Facts {
+            format: Format::default(),
+            server: server.clone(),
+            raft_id: FOUNDER,
+            lineage,
+            cluster: cluster.to_owned(),
+        },
+        keys: Keys::one(pki)?,
+    };
+    folder.write_credentials("admin", &admin)?;
+    folder.store(&identity, Incarnation(0))?;
+    Ok(identity)
+}
+
+/// Separates the recovery count at the end of a cluster ID.
+const RECOVERED: char = '-';
+
+/// The number of forced recoveries, as encoded in a cluster ID.
+fn recoveries(lineage: &Lineage) -> u32 {
+    lineage.as_str().rsplit_once(RECOVERED).and_then(|(_, number)| number.parse().ok()).unwrap_or(0)
+}
+
+impl Identity {
+    /// Creates this server's identity after a forced recovery, in the data directory `to`. It keeps the
+    /// server name and CA, but has a new cluster ID, link key and Raft id, so that nothing from the old
+    /// registry is accepted by the new one (R23, R24).
+    ///
+    /// # Errors
+    /// If this member is a witness, which cannot sign, or `to` cannot be written.
+    pub fn begin_anew(
+        &self,
+        to: &Path,
+        lineage: Lineage,
+        raft_id: RaftId,
+        addresses: &[IpAddr],
+        last: Incarnation,
+    ) -> Result<Self, IdentityError> {
+        let Facts { server, cluster, .. } = &self.facts;
+        let (pki, admin) = self.used().renew(cluster, &lineage, server, addresses)?;
+        let facts = Facts { raft_id, lineage, ..self.facts.clone() };
+        let identity = Self { facts, keys: Keys::one(pki)? };
+        let folder = Folder::create(to)?;
+        folder.write_credentials("admin", &admin)?;
+        folder.store(&identity, last)?;
+        Ok(identity)
+    }
+
+    /// Verifies `other` as a caller.
+    #[doc(hidden)]
+    pub fn judges(&self, other: &Self) -> Result<Caller, IdentityError> {
+        let chain = pki::certificates(&other.used().server_pem).map_err(IdentityError::Crypto)?;
+        let now = tokio_rustls::rustls::pki_types::UnixTime::now();
+        let checked = self.keys.now().check(&chain[0], &chain[1..], now);
+        checked.map_err(|error| IdentityError::Crypto(error.to_string()))?;
+        caller_from_certificates(&chain, self.lineage())
+    }
+
+    /// Generates the cluster ID for a forced recovery.
+    ///
+    /// # Errors
+    /// If the system's random number generator fails.
+    pub fn next_lineage(&self) -> Result<Lineage, IdentityError> {
+        let number = recoveries(&self.facts.lineage) + 1;
+        Ok(Lineage::new(format!("{}{RECOVERED}{number}", pki::hex(&pki::random::<16>()?))))
+    }
+
+    /// Loads and validates the identity in a data directory.
+    ///
+    /// # Errors
+    /// If there is none, its keys have insecure permissions, or its files do not match.
+    pub fn load(data: &Path) -> Result<Self, IdentityError> {
+        Folder::open(data)?.load()
+    }
+
+    /// Checks that this identity has the expected server and cluster names.
+    ///
+    /// # Errors
+    /// If it does not.
+    pub fn expect(
+        &self,
+        data: &Path,
+        cluster: Option<&str>,
+        server: Option<&ServerName>,
+    ) -> Result<(), IdentityError> {
+        let same =
+            cluster.is_none_or(|c| c == self.facts.cluster) && server.is_none_or(|s| *s == self.facts.server);
+        if same {
+            return Ok(());
+        }
+        Err(IdentityError::Another {
+            place: identity_folder(data),
+            holds: format!("server {} of cluster {}", self.facts.server, self.facts.cluster),
+            wanted: format!(
+                "server {} of cluster {}",
+                server.unwrap_or(&self.facts.server),
+                cluster.unwrap_or(&self.facts.cluster)
+            ),
+        })
+    }
+
+    /// This server's name.
+    #[must_use]
+    pub fn server(&self) -> &ServerName {
+        &self.facts.server
+    }
+
+    /// The Raft id under which its store votes (R23).
+    #[must_use]
+    pub fn raft_id(&self) -> RaftId {
+        self.facts.raft_id
+    }
+
+    /// The cluster ID (R24).
+    #[must_use]
+    pub fn lineage(&self) -> &Lineage {
+        &self.facts.lineage
+    }
+
+    /// The cluster's name.
+    #[must_use]
+    pub fn cluster(&self) -> &str {
+        &self.facts.cluster
+    }
+
+    /// From now on, checks other members' keys against this registry.
+    pub fn follow(&self, registry: watch::Receiver<Arc<State>>) {
+        self.keys.registered.follow(registry);
+    }
+
+    /// The active key set.
+    fn used(&self) -> Arc<Pki> {
+        self.keys.now().held.used().clone()
+    }
+
+    /// The HMAC keys for heartbeats.
+    #[must_use]
+    pub fn link_keys(&self) -> LinkKeys {
+        LinkKeys::of(&self.keys)
+    }
+
+    /// The fingerprint of this server's key.
+    #[must_use]
+    pub fn key(&self) -> Option<Fingerprint> {
+        pki::key_in(pki::certificates(&self.used().server_pem).ok()?.first()?)
+    }
+
+    /// The CA certificate in PEM; both CAs during a key rotation.
+    #[must_use]
+    pub fn ca_pem(&self) -> String {
+        self.keys.now().authorities()
+    }
+
+    /// SHA-256 of the authority's certificate, in hexadecimal.
+    #[must_use]
+    pub fn ca_fingerprint(&self) -> String {
+        self.used().fingerprint.clone()
+    }
+
+    /// Generates a join token. The registry stores its id and digest; the operator sees its text once.
+    ///
+    /// # Errors
+    /// If the system's random number generator fails.
+    pub fn new_token(&self) -> Result<Token, IdentityError> {
+        Token::create(&self.used().fingerprint)
+    }
+
+    /// Issues a certificate with a role, for an operator or an external program, and returns its expiry. It
+    /// is valid for ten years at most.
+    ///
+    /// # Errors
+    /// If the name is invalid in a certificate, or this member is a witness, which cannot sign.
+    pub fn issue_operator(
+        &self,
+        name: &str,
+        role: Role,
+        valid: Duration,
+    ) -> Result<(Credentials, WallTime), IdentityError> {
+        let end = pki::from_now(valid);
+        let pki = self.keys.now().held.for_people().clone();
+        let issued = pki.issue_operator(&self.facts.cluster, &self.facts.lineage, name, role, end)?;
+        Ok((issued, end))
+    }
+
+    /// Builds the response to a join: a certificate for the server's public key, and the shared keys. `last`
+    /// is the highest incarnation that the registry knows for that server name, so that new heartbeats are
+    /// not mistaken for old ones.
+    ///
+    /// # Errors
+    /// If the name or the key is invalid in a certificate.
+    pub fn issue_server(
+        &self,
+        server: &ServerName,
+        raft_id: RaftId,
+        addresses: &[IpAddr],
+        public_key: &[u8],
+        last: Incarnation,
+    ) -> Result<Welcome, IdentityError> {
+        let Facts { cluster, lineage, .. } = &self.facts;
+        let (held, ends) = (self.keys.now().held.clone(), self.keys.registered.end());
+        let offer = |pki: &Pki| pki.offer(cluster, lineage, server, addresses, public_key, ends);
+        let second = match &held.second {
+            Some((second, stage)) => Some(NextKeys { keys: offer(second)?, stage: *stage }),
+            None => None,
+        };
+        let Offer { ca_pem, ca_key, link_key, server_pem } = offer(&held.first)?;
+        Ok(Welcome {
+            server: server.clone(),
+            raft_id,
+            lineage: lineage.clone(),
+            cluster: cluster.clone(),
+            ca_pem,
+            ca_key,
+            link_key,
+            server_pem,
+            last_incarnation: last,
+            second,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,8 @@
+//! The network layer: listeners with mutual TLS, calls and heartbeats between servers, mirror streams and DNS.
+//! It knows nothing of operations; those are in `tasuki-app` and `tasuki-rpc`.
+
+pub mod listen;
+pub mod names;
+pub mod peer;
+pub mod places;
+pub mod servers_only;

@@ -1,0 +1,330 @@
+//! The mDNS state machine for one link: probes, announces and defends the cluster's names. It does no I/O and
+//! reads no clock.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use super::message::{Heard, Name, Question, Record, answer, ask_for, tell};
+
+/// The TTL in seconds.
+const LIVES: u32 = 120;
+/// The TTL for legacy unicast queries.
+const LIVES_SHORTLY: u32 = 10;
+/// The number of probes for a name, and their interval.
+const QUESTIONS: u8 = 3;
+const EACH: Duration = Duration::from_millis(250);
+/// The interval between the two announcements, and between multicasts of the same record.
+const BETWEEN: Duration = Duration::from_secs(1);
+/// The delay before probing again after a conflict.
+const LATER: Duration = Duration::from_secs(60);
+
+/// The ownership of a name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Claim {
+    /// Probing, with the number of probes sent.
+    Asked(u8),
+    /// Owned, with the number of announcements sent.
+    Ours(u8),
+    /// Another host has it.
+    Taken,
+}
+
+#[derive(Clone, Debug)]
+struct Known {
+    records: BTreeSet<Record>,
+    claim: Claim,
+    /// The time of its next action. All times are relative to the state machine's start.
+    due: Option<Duration>,
+    /// When it was last multicast.
+    told: Option<Duration>,
+}
+
+/// An output of the state machine.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Say {
+    /// Multicast on the link.
+    All(Vec<u8>),
+    /// Unicast to the querier.
+    Back(Vec<u8>),
+    /// Log a name conflict.
+    Taken(Name),
+}
+
+/// All names on one link.
+#[derive(Clone, Debug, Default)]
+pub struct Claims(BTreeMap<Name, Known>);
+
+impl Claims {
+    /// Replaces the published records.
+    pub fn set(&mut self, records: BTreeSet<Record>, now: Duration) -> Vec<Say> {
+        let mut names: BTreeMap<Name, BTreeSet<Record>> = BTreeMap::new();
+        for record in records {
+            names.entry(record.name.clone()).or_default().insert(record);
+        }
+        let mut gone = Vec::new();
+        self.0.retain(|name, known| {
+            let stays = names.get(name);
+            // A unique record needs no goodbye, since its replacement flushes caches.
+            let ends = |record: &&Record| stays.is_none_or(|new| !record.whole && !new.contains(record));
+            if matches!(known.claim, Claim::Ours(_)) {
+                gone.extend(known.records.iter().filter(ends).cloned());
+            }
+            stays.is_some()
+        });
+        for (name, records) in names {
+            match self.0.get_mut(&name) {
+                Some(known) if known.records == records => {}
+                Some(known) => {
+                    known.records = records;
+                    if let Claim::Ours(_) = known.claim {
+                        (known.claim, known.due) = (Claim::Ours(0), Some(now));
+                    }
+                }
+                None => {
+                    // Shared records, such as a service type's, need no probing.
+                    let is_whole = records.iter().any(|record| record.whole);
+                    let claim = if is_whole { Claim::Asked(0) } else { Claim::Ours(0) };
+                    self.0.insert(name, Known { records, claim, due: Some(now), told: None });
+                }
+            }
+        }
+        tell(&gone, 0).into_iter().map(Say::All).collect()
+    }
+
+    /// When something is due next.
+    #[must_use]
+    pub fn due(&self) -> Option<Duration> {
+        self.0.values().filter_map(|known| known.due).min()
+    }
+
+    /// Sends the probes and announcements that are due.
+    pub fn on_time(&mut self, now: Duration) -> Vec<Say> {
+        let (mut ask, mut told) = (Vec::new(), Vec::new());
+        for (name, known) in &mut self.0 {
+            if known.due.is_none_or(|due| due > now) {
+                continue;
+            }
+            match known.claim {
+                Claim::Asked(times) if times < QUESTIONS => {
+                    (known.claim, known.due) = (Claim::Asked(times + 1), Some(now + EACH));
+                    ask.push(name.clone());
+                }
+                Claim::Taken => (known.claim, known.due) = (Claim::Asked(0), Some(now)),
+                Claim::Asked(_) | Claim::Ours(0) => {
+                    (known.claim, known.due, known.told) = (Claim::Ours(1), Some(now + BETWEEN), Some(now));
+                    told.extend(known.records.iter().cloned());
+                }
+                Claim::Ours(_) => {
+                    (known.claim, known.due, known.told) = (Claim::Ours(2), None, Some(now));
+                    told.extend(known.records.iter().cloned());
+                }
+            }
+        }
+        let questions = ask.chunks(8).map(|names| {
+            let records = names.iter().filter_map(|name| self.0.get(name)).flat_map(|known| &known.records);
+            Say::All(ask_for(&names.iter().collect::<Vec<_>>(), &records.collect::<Vec<_>>(), LIVES))
+        });
+        questions.chain(tell(&told, LIVES).into_iter().map(Say::All)).collect()
+    }
+
+    /// Handles a received message. `plainly` marks a legacy unicast query, from a port other than 5353.
+    pub fn on_heard(&mut self, heard: &Heard, plainly: bool, now: Duration) -> Vec<Say> {
+        if heard.tells {
+            return self.on_told(heard, now);
+        }
+        let mut found = BTreeSet::new();
+        for question in &heard.questions {
+            found.extend(self.answers(question));
+        }
+        if plainly {
+            let records: Vec<Record> = found.into_iter().collect();
+            let silent = records.is_empty();
+            return (!silent)
+                .then(|| Say::Back(answer(heard, &records, LIVES_SHORTLY)))
+                .into_iter()
+                .collect();
+        }
+        // Known-answer suppression.
+        found.retain(|record| {
+            !heard.known.iter().any(|(known, lives)| {
+                (&known.kind, &known.data) == (&record.kind, &record.data)
+                    && known.name.eq_ignore_ascii_case(&record.name)
+                    && *lives >= LIVES / 2
+            })
+        });
+        // Rate-limit multicasts, except to defend a name against a probe.
+        let is_fresh = |known: &Known| known.told.is_some_and(|told| now < told + BETWEEN);
+        found.retain(|record| heard.claims || !self.0.get(&record.name).is_some_and(is_fresh));
+        for record in &found {
+            if let Some(known) = self.0.get_mut(&record.name) {
+                known.told = Some(now);
+            }
+        }
+        tell(&found.into_iter().collect::<Vec<_>>(), LIVES).into_iter().map(Say::All).collect()
+    }
+
+    /// Detects conflicts during probing. Identical records are no conflict: they come from a server of this
+    /// cluster that still has the address.
+    fn on_told(&mut self, heard: &Heard, now: Duration) -> Vec<Say> {
+        let mut taken = Vec::new();
+        for (name, known) in &mut self.0 {
+            let is_other = |(told, lives): &(Record, u32)| {
+                let has_it = |own: &Record| (own.kind, &own.data) == (told.kind, &told.data);
+                *lives > 0
+                    && told.name.eq_ignore_ascii_case(name)
+                    && known.records.iter().any(|own| own.kind == told.kind)
+                    && !known.records.iter().any(has_it)
+            };
+            if matches!(known.claim, Claim::Asked(1..)) && heard.known.iter().any(is_other) {
+                (known.claim, known.due) = (Claim::Taken, Some(now + LATER));
+                taken.push(Say::Taken(name.clone()));
+            }
+        }
+        taken
+    }
+
+    /// The records for a question, or an NSEC record if an owned name has none of that type.
+    fn answers(&self, question: &Question) -> Vec<Record> {
+        let ours = self.0.values().filter(|known| matches!(known.claim, Claim::Ours(1..)));
+        let Some(known) =
+            ours.into_iter().find(|known| known.records.iter().any(|record| question.is_of(&record.name)))
+        else {
+            return Vec::new();
+        };
+        let found: Vec<Record> =
+            known.records.iter().filter(|record| record.answers(question)).cloned().collect();
+        match known.records.first() {
+            Some(first) if found.is_empty() && first.whole => {
+                let kinds = known.records.iter().map(|record| record.kind);
+                vec![Record::nothing_else(&first.name, kinds)]
+            }
+            _ => found,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::{
+        super::message::{PTR, name, read},
+        *,
+    };
+    use crate::names::wire::{A, AAAA};
+
+    fn host() -> Name {
+        name(&["orders", "local"]).unwrap()
+    }
+
+    fn records(last: u8) -> BTreeSet<Record> {
+        BTreeSet::from([Record::address(&host(), [10, 0, 0, last].into())])
+    }
+
+    fn heard(say: &[Say]) -> Vec<Heard> {
+        let message = |say: &Say| match say {
+            Say::All(message) | Say::Back(message) => read(message).unwrap(),
+            Say::Taken(_) => panic!("it is taken"),
+        };
+        say.iter().map(message).collect()
+    }
+
+    fn ms(ms: u64) -> Duration {
+        Duration::from_millis(ms)
+    }
+
+    /// Runs the timers until `end`, and returns what was sent.
+    fn until(claims: &mut Claims, end: Duration) -> Vec<(Duration, Heard)> {
+        let mut said = Vec::new();
+        while let Some(due) = claims.due().filter(|due| *due <= end) {
+            said.extend(heard(&claims.on_time(due)).into_iter().map(|heard| (due, heard)));
+        }
+        said
+    }
+
+    fn question(kind: u16) -> Heard {
+        Heard { questions: vec![Question { name: host(), kind }], ..Heard::default() }
+    }
+
+    fn ready() -> Claims {
+        let mut claims = Claims::default();
+        assert_eq!(claims.set(records(1), ms(0)), []);
+        until(&mut claims, ms(2000));
+        claims
+    }
+
+    #[test]
+    fn a_name_is_asked_for_three_times_and_told_twice() {
+        let mut claims = Claims::default();
+        claims.set(records(1), ms(0));
+        let said = until(&mut claims, ms(60_000));
+        let short: Vec<_> = said.iter().map(|(at, heard)| (at.as_millis(), heard.tells)).collect();
+        assert_eq!(short, [(0, false), (250, false), (500, false), (750, true), (1750, true)]);
+        assert!(said[0].1.claims && said[3].1.known[0].0 == records(1).pop_first().unwrap());
+    }
+
+    #[test]
+    fn nobody_is_answered_before_the_name_is_ours() {
+        let mut claims = Claims::default();
+        claims.set(records(1), ms(0));
+        claims.on_time(ms(0));
+        assert_eq!(claims.on_heard(&question(A), false, ms(10)), []);
+    }
+
+    #[test]
+    fn a_name_of_somebody_else_is_left_to_him_and_tried_again() {
+        let mut claims = Claims::default();
+        claims.set(records(1), ms(0));
+        claims.on_time(ms(0));
+        let told = |last| {
+            let all: Vec<Record> = records(last).into_iter().collect();
+            read(&tell(&all, 120)[0]).unwrap()
+        };
+        assert_eq!(claims.on_heard(&told(1), false, ms(5)), [], "a server of the same cluster says the same");
+        assert_eq!(claims.on_heard(&told(2), false, ms(5)), [Say::Taken(host())]);
+        assert_eq!(claims.on_heard(&question(A), false, ms(10)), []);
+        assert!(until(&mut claims, ms(60_000)).is_empty());
+        assert_eq!(until(&mut claims, ms(70_000)).len(), 5);
+    }
+
+    #[test]
+    fn an_answer_says_what_is_not_known_yet() {
+        let mut claims = ready();
+        let now = ms(5000);
+        let told = heard(&claims.on_heard(&question(A), false, now));
+        assert_eq!(told[0].known, [(records(1).pop_first().unwrap(), LIVES)]);
+        assert_eq!(claims.on_heard(&question(A), false, now + ms(10)), [], "all have just heard it");
+        let mut knows = question(A);
+        knows.known.push((records(1).pop_first().unwrap(), 100));
+        assert_eq!(claims.on_heard(&knows, false, now * 2), []);
+        knows.known[0].1 = 10;
+        assert_eq!(claims.on_heard(&knows, false, now * 2).len(), 1, "he forgets it soon");
+        let nothing = heard(&claims.on_heard(&question(AAAA), false, now * 3));
+        assert_eq!(nothing[0].known[0].0, Record::nothing_else(&host(), [A].into_iter()));
+        assert!(matches!(claims.on_heard(&question(A), true, now * 3)[..], [Say::Back(_)]));
+    }
+
+    #[test]
+    fn a_move_is_told_and_what_is_gone_taken_back() {
+        let mut claims = ready();
+        assert_eq!(claims.set(records(2), ms(3000)), [], "what is new replaces what is known");
+        let said = until(&mut claims, ms(9000));
+        assert_eq!(said.len(), 2);
+        assert_eq!(said[0], (ms(3000), read(&tell(&[records(2).pop_first().unwrap()], 120)[0]).unwrap()));
+        let back = heard(&claims.set(BTreeSet::new(), ms(10_000)));
+        assert_eq!(back[0].known, [(records(2).pop_first().unwrap(), 0)]);
+        assert_eq!(claims.due(), None);
+    }
+
+    #[test]
+    fn of_a_kind_of_service_others_may_tell_too() {
+        let kind = name(&["_domain", "_udp", "local"]).unwrap();
+        let own = Record { name: kind.clone(), kind: PTR, data: host(), whole: false };
+        let mut claims = Claims::default();
+        claims.set(BTreeSet::from([own]), ms(0));
+        assert!(heard(&claims.on_time(ms(0)))[0].tells);
+        let other = Heard { questions: vec![Question { name: kind, kind: A }], ..Heard::default() };
+        assert_eq!(claims.on_heard(&other, false, ms(5000)), []);
+    }
+}

@@ -1,0 +1,570 @@
+//! Connection limits. Anyone who reaches the port can connect, and some calls need no certificate, so
+//! unauthenticated connections have their own quota. When it is full, the oldest connection of the address
+//! with the most is closed. Member servers are never limited.
+
+use std::{
+    cmp::Reverse,
+    collections::BTreeMap,
+    io,
+    net::{IpAddr, SocketAddr},
+    pin::Pin,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    task::{Context, Poll},
+    time::Duration,
+};
+
+use futures::{Stream, StreamExt as _, stream};
+use tasuki_identity::{Caller, vouched_for};
+use tokio::{
+    io::{AsyncRead, AsyncWrite, ReadBuf},
+    net::TcpStream,
+    time::{Instant, sleep, timeout},
+};
+use tokio_util::sync::CancellationToken;
+use tonic::{
+    Extensions,
+    transport::server::{Connected, TcpConnectInfo, TlsConnectInfo},
+};
+
+/// The pause after a failed accept. Without free descriptors, every attempt would fail at once.
+const REST: Duration = Duration::from_millis(100);
+/// The minimum interval between log lines about it.
+const SAID_EVERY: Duration = Duration::from_secs(60);
+
+/// The connection limits.
+#[derive(Clone, Copy, Debug)]
+pub struct Room {
+    /// Connections without a certificate of the cluster, or without a call so far.
+    pub strangers: usize,
+    /// Connections of clients with a certificate.
+    pub people: usize,
+    /// A new connection must make its first call within this time.
+    pub first_call: Duration,
+    /// The maximum connection age, plus up to a sixth of jitter. The client then reconnects, and its
+    /// certificate is checked again. Calls in progress complete.
+    pub stay: Duration,
+}
+
+impl Default for Room {
+    fn default() -> Self {
+        Self {
+            strangers: 256,
+            people: 1024,
+            first_call: Duration::from_secs(10),
+            stay: Duration::from_secs(3600),
+        }
+    }
+}
+
+/// The class of a connection's peer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Standing {
+    Stranger,
+    Person,
+    Server,
+}
+
+impl Room {
+    fn of(&self, standing: Standing) -> usize {
+        match standing {
+            Standing::Stranger => self.strangers,
+            Standing::Person => self.people,
+            Standing::Server => usize::MAX,
+        }
+    }
+}
+
+/// Passes on the result of an accept, after a pause if it failed.
+pub async fn rested<T>(accepted: io::Result<T>) -> io::Result<T> {
+    if accepted.is_err() {
+        sleep(REST).await;
+    }
+    accepted
+}
+
+/// A connection's remote and local address.
+pub type Way = (SocketAddr, SocketAddr);
+
+/// The connection slots of all listeners.
+#[derive(Clone, Debug)]
+pub struct Places {
+    room: Room,
+    taken: Arc<Mutex<Taken>>,
+}
+
+#[derive(Debug, Default)]
+struct Taken {
+    /// The number of connections accepted so far.
+    count: u64,
+    all: BTreeMap<Way, Place>,
+}
+
+#[derive(Clone, Debug)]
+struct Place {
+    number: u64,
+    standing: Standing,
+    has_called: CancellationToken,
+    given_up: CancellationToken,
+    free_again: CancellationToken,
+}
+
+impl Place {
+    fn new(number: u64, standing: Standing) -> Self {
+        let [has_called, given_up, free_again] = std::array::from_fn(|_| CancellationToken::new());
+        Self { number, standing, has_called, given_up, free_again }
+    }
+}
+
+impl Taken {
+    /// The connection to evict when a class exceeds `room`; never the one that has just arrived.
+    fn too_many(&self, standing: Standing, room: usize, came: u64) -> Option<Way> {
+        let alike = || self.all.iter().filter(|(_, place)| place.standing == standing);
+        if alike().count() <= room {
+            return None;
+        }
+        let mut held: BTreeMap<IpAddr, usize> = BTreeMap::new();
+        alike().for_each(|((from, _), _)| *held.entry(from.ip()).or_default() += 1);
+        let others = alike().filter(|(_, place)| place.number != came);
+        let first = others.max_by_key(|((from, _), place)| (held.get(&from.ip()), Reverse(place.number)));
+        first.map(|(way, _)| *way)
+    }
+
+    /// Evicts one connection if a class exceeds `room`.
+    fn keep(&mut self, standing: Standing, room: usize, came: u64) {
+        if let Some(place) = self.too_many(standing, room, came).and_then(|way| self.all.remove(&way)) {
+            place.given_up.cancel();
+        }
+    }
+}
+
+impl Places {
+    pub fn new(room: Room) -> Self {
+        Self { room, taken: Arc::default() }
+    }
+
+    fn taken(&self) -> MutexGuard<'_, Taken> {
+        self.taken.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Accepts connections and gives each a slot. A failed accept does not end the stream.
+    pub fn guests(
+        &self,
+        incoming: impl Stream<Item = io::Result<TcpStream>> + Unpin,
+    ) -> impl Stream<Item = io::Result<Guest>> {
+        let places = self.clone();
+        stream::unfold((incoming, None::<Instant>), move |(mut incoming, mut said)| {
+            let places = places.clone();
+            async move {
+                loop {
+                    // A connection that is already closed has no addresses.
+                    let error = match incoming.next().await? {
+                        Ok(stream) => match (stream.peer_addr(), stream.local_addr()) {
+                            (Ok(from), Ok(to)) => {
+                                let guest = Guest::new(stream, places.take((from, to)));
+                                return Some((Ok(guest), (incoming, said)));
+                            }
+                            _ => continue,
+                        },
+                        Err(error) => error,
+                    };
+                    if said.is_none_or(|at| at.elapsed() >= SAID_EVERY) {
+                        tracing::warn!(%error, "a connection could not be accepted; closing unauthenticated connections to make room");
+                        said = Some(Instant::now());
+                    }
+                    places.make_room();
+                    sleep(REST).await;
+                }
+            }
+        })
+    }
+
+    /// The maximum age of the next connection, with jitter so that they do not all end at once.
+    pub fn stays(&self) -> Duration {
+        self.room.stay.mul_f32(1.0 + rand::random::<f32>() / 6.0)
+    }
+
+    /// The number of connections accepted so far.
+    #[cfg(test)]
+    pub fn count(&self) -> u64 {
+        self.taken().count
+    }
+
+    /// Assigns a slot to a new connection.
+    pub fn take(&self, way: Way) -> Seat {
+        let mut taken = self.taken();
+        taken.count += 1;
+        let place = Place::new(taken.count, Standing::Stranger);
+        taken.all.insert(way, place.clone());
+        taken.keep(Standing::Stranger, self.room.strangers, place.number);
+        drop(taken);
+        Seat { places: self.clone(), way, place }
+    }
+
+    /// Frees a descriptor by evicting one unauthenticated connection.
+    fn make_room(&self) {
+        self.taken().keep(Standing::Stranger, 0, 0);
+    }
+
+    /// Classifies a connection by the request extensions of a call on it.
+    pub fn called(&self, extensions: &Extensions) {
+        let below_tls = extensions.get::<TlsConnectInfo<TcpConnectInfo>>().map(TlsConnectInfo::get_ref);
+        let Some(info) = below_tls.or_else(|| extensions.get::<TcpConnectInfo>()) else { return };
+        let (Some(from), Some(to)) = (info.remote_addr(), info.local_addr()) else { return };
+        let mut taken = self.taken();
+        let Some(place) = taken.all.get_mut(&(from, to)) else { return };
+        if place.standing != Standing::Stranger {
+            return;
+        }
+        place.has_called.cancel();
+        place.standing = match vouched_for(extensions) {
+            Some(Caller::Server(_)) => Standing::Server,
+            Some(_) => Standing::Person,
+            None => return,
+        };
+        let (standing, number) = (place.standing, place.number);
+        taken.keep(standing, self.room.of(standing), number);
+    }
+}
+
+/// Resolves when a connection is evicted, or makes no call in time.
+async fn over(place: Place, first_call: Duration) {
+    let silent = async {
+        if timeout(first_call, place.has_called.cancelled()).await.is_ok() {
+            std::future::pending::<()>().await;
+        }
+    };
+    tokio::select! {
+        () = silent => {}
+        () = place.given_up.cancelled() => {}
+    }
+}
+
+/// A connection with a slot.
+pub struct Guest {
+    stream: TcpStream,
+    /// `None` once the connection was aborted.
+    over: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
+    seat: Seat,
+}
+
+/// Holds a slot, and releases it when dropped.
+pub struct Seat {
+    places: Places,
+    way: Way,
+    place: Place,
+}
+
+impl Seat {
+    /// Resolves when the slot is released.
+    pub fn free_again(&self) -> impl Future<Output = ()> + use<> {
+        self.place.free_again.clone().cancelled_owned()
+    }
+}
+
+impl Drop for Seat {
+    fn drop(&mut self) {
+        self.place.free_again.cancel();
+        let mut taken = self.places.taken();
+        // A new connection may already be using the same addresses.
+        if taken.all.get(&self.way).is_some_and(|place| place.number == self.place.number) {
+            taken.all.remove(&self.way);
+        }
+    }
+}
+
+impl Guest {
+    pub fn new(stream: TcpStream, seat: Seat) -> Self {
+        let over = Box::pin(over(seat.place.clone(), seat.places.room.first_call));
+        Self { stream, over: Some(over), seat }
+    }
+
+    /// Resolves when the connection is dropped.
+    pub fn gone(&self) -> impl Future<Output = ()> + use<> {
+        self.seat.free_again()
+    }
+
+    /// The stream, or an error once the connection has lost its slot.
+    fn stays(&mut self, context: &mut Context<'_>) -> io::Result<Pin<&mut TcpStream>> {
+        if self.over.as_mut().is_none_or(|over| over.as_mut().poll(context).is_ready()) {
+            self.over = None;
+            return Err(io::ErrorKind::ConnectionAborted.into());
+        }
+        Ok(Pin::new(&mut self.stream))
+    }
+}
+
+impl Connected for Guest {
+    type ConnectInfo = TcpConnectInfo;
+
+    fn connect_info(&self) -> TcpConnectInfo {
+        self.stream.connect_info()
+    }
+}
+
+impl AsyncRead for Guest {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        into: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        self.stays(context)?.poll_read(context, into)
+    }
+}
+
+impl AsyncWrite for Guest {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        self.stays(context)?.poll_write(context, bytes)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        self.stays(context)?.poll_write_vectored(context, bytes)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(context)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use std::net::Ipv4Addr;
+
+    use tasuki_identity::{Identity, create_cluster, server_domain};
+    use tokio::{
+        io::{AsyncReadExt as _, AsyncWriteExt as _},
+        net::TcpListener,
+    };
+    use tokio_stream::wrappers::TcpListenerStream;
+    use tonic::{
+        service::Routes,
+        transport::{Certificate, Channel, ClientTlsConfig, Endpoint},
+    };
+    use tonic_health::{
+        ServingStatus,
+        pb::{HealthCheckRequest, health_client::HealthClient},
+        server::HealthReporter,
+    };
+
+    use super::*;
+    use crate::listen::{bind_tcp, serve_in, was_not_sent};
+
+    #[test]
+    fn whoever_holds_the_most_loses_the_oldest() {
+        let mut taken = Taken::default();
+        // (host, class) in order of arrival.
+        let come = [(1, 's'), (2, 's'), (2, 's'), (3, 'p'), (3, 'p'), (3, 'p'), (4, 'm'), (2, 's')];
+        for (host, standing) in come {
+            taken.count += 1;
+            let port = 1000 + u16::try_from(taken.count).unwrap();
+            let standing = match standing {
+                's' => Standing::Stranger,
+                'p' => Standing::Person,
+                _ => Standing::Server,
+            };
+            let place = Place::new(taken.count, standing);
+            let from = SocketAddr::from((Ipv4Addr::new(10, 0, 0, host), port));
+            taken.all.insert((from, SocketAddr::from((Ipv4Addr::LOCALHOST, 1))), place);
+        }
+        let goes =
+            |standing, room, came| taken.too_many(standing, room, came).map(|(from, _)| from.port() - 1000);
+        assert_eq!(goes(Standing::Stranger, 4, 8), None);
+        assert_eq!(goes(Standing::Stranger, 3, 8), Some(2));
+        assert_eq!(goes(Standing::Stranger, 3, 2), Some(3));
+        assert_eq!(goes(Standing::Person, 2, 6), Some(4));
+        assert_eq!(goes(Standing::Server, usize::MAX, 7), None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_listener_that_fails_is_given_time() {
+        let mut tries = 0;
+        let failing = stream::repeat_with(|| {
+            tries += 1;
+            Err(io::ErrorKind::Other.into())
+        });
+        let places = Places::new(Room::default());
+        let accepting = async { Box::pin(places.guests(failing)).next().await.is_some() };
+        assert!(timeout(Duration::from_secs(1), accepting).await.is_err());
+        assert!((2..=11).contains(&tries), "{tries}");
+    }
+
+    /// A port that serves only the health service, with three slots for unauthenticated connections.
+    struct Port {
+        _data: tempfile::TempDir,
+        identity: Identity,
+        address: SocketAddr,
+        places: Places,
+        health: HealthReporter,
+    }
+
+    impl Port {
+        fn open(first_call: Duration) -> Self {
+            Self::with(Room { strangers: 3, people: 2, first_call, ..Room::default() })
+        }
+
+        fn with(room: Room) -> Self {
+            let data = tempfile::tempdir().unwrap();
+            let names = [Ipv4Addr::LOCALHOST.into()];
+            let identity = create_cluster(data.path(), "demo", &"kiki".into(), &names).unwrap();
+            let listeners = bind_tcp(&["127.0.0.1:0".parse().unwrap()]).unwrap();
+            let address = listeners[0].local_addr().unwrap();
+            let places = Places::new(room);
+            let (health, service) = tonic_health::server::health_reporter();
+            let routes = Routes::new(service);
+            let here = tokio::runtime::Handle::current();
+            let (mine, within) = (identity.clone(), places.clone());
+            tokio::spawn(async move {
+                serve_in(&within, listeners, mine, routes, &here, CancellationToken::new()).await
+            });
+            Self { _data: data, identity, address, places, health }
+        }
+
+        async fn connect(&self, tls: ClientTlsConfig) -> Channel {
+            let endpoint = Endpoint::from_shared(format!("https://{}", self.address)).unwrap();
+            let tls = tls.domain_name(server_domain(&"kiki".into()));
+            endpoint.tls_config(tls).unwrap().connect().await.unwrap()
+        }
+
+        fn nobody(&self) -> ClientTlsConfig {
+            ClientTlsConfig::new().ca_certificate(Certificate::from_pem(self.identity.ca_pem()))
+        }
+
+        async fn until(&self, is_so: impl Fn(&Taken) -> bool) {
+            let wait = async {
+                while !is_so(&self.places.taken()) {
+                    sleep(Duration::from_millis(20)).await;
+                }
+            };
+            timeout(Duration::from_secs(20), wait).await.unwrap();
+        }
+
+        fn numbers(&self) -> Vec<u64> {
+            let mut numbers: Vec<u64> = self.places.taken().all.values().map(|place| place.number).collect();
+            numbers.sort_unstable();
+            numbers
+        }
+    }
+
+    async fn ask(channel: &Channel) {
+        HealthClient::new(channel.clone()).check(HealthCheckRequest::default()).await.unwrap();
+    }
+
+    /// Waits until the peer closes the stream.
+    async fn closed(mut stream: TcpStream) {
+        let mut rest = Vec::new();
+        let _reset_is_closed_too =
+            timeout(Duration::from_secs(20), stream.read_to_end(&mut rest)).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn strangers_take_no_place_of_a_server() {
+        // The first-call timeout is too long to interfere.
+        let port = Port::open(Duration::from_secs(3600));
+        let server = port.connect(port.identity.client_tls(&"kiki".into())).await;
+        ask(&server).await;
+        let mut strangers = Vec::new();
+        for _ in 0..20 {
+            let mut stream = TcpStream::connect(port.address).await.unwrap();
+            // The beginning of a handshake.
+            stream.write_all(&[22]).await.unwrap();
+            strangers.push(stream);
+        }
+        port.until(|taken| taken.count == 21).await;
+        let numbers = port.numbers();
+        assert!(numbers.contains(&1) && numbers.len() <= 4, "{numbers:?}");
+        for stream in strangers.drain(..17) {
+            closed(stream).await;
+        }
+        // A new server gets a slot, and the first keeps its own.
+        let another = port.connect(port.identity.client_tls(&"kiki".into())).await;
+        ask(&another).await;
+        ask(&server).await;
+        let numbers = port.numbers();
+        assert!(numbers.contains(&1) && numbers.contains(&22), "{numbers:?}");
+    }
+
+    #[tokio::test]
+    async fn whoever_connects_and_says_nothing_is_let_go() {
+        let port = Port::open(Duration::from_secs(2));
+        let calls = port.connect(port.nobody()).await;
+        ask(&calls).await;
+        let _is_silent = port.connect(port.nobody()).await;
+        port.until(|taken| taken.count == 2 && taken.all.len() == 1).await;
+        ask(&calls).await;
+        assert_eq!(port.numbers(), [1]);
+    }
+
+    #[tokio::test]
+    async fn a_call_that_is_not_answered_in_time_is_not_taken_for_one_that_was_not_sent() {
+        let says_nothing = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let at = format!("http://{}", says_nothing.local_addr().unwrap());
+        let endpoint = tonic::transport::Endpoint::from_shared(at).unwrap();
+        let channel = endpoint.timeout(Duration::from_millis(50)).connect().await.unwrap();
+        let status = HealthClient::new(channel).check(HealthCheckRequest::default()).await.unwrap_err();
+        assert!(status.code() == tonic::Code::Cancelled && !was_not_sent(&status), "{status:?}");
+    }
+
+    #[tokio::test]
+    async fn whoever_calls_for_long_connects_again_and_loses_nothing() {
+        let port = Port::with(Room { stay: Duration::from_millis(200), ..Room::default() });
+        let channel = port.connect(port.identity.client_tls(&"kiki".into())).await;
+        let followed = HealthClient::new(channel.clone()).watch(HealthCheckRequest::default()).await;
+        let mut followed = followed.unwrap().into_inner();
+        let first = followed.message().await.unwrap().unwrap();
+        let (mut calls, mut again) = (0, 0);
+        while port.places.taken().count < 5 {
+            let asked = HealthClient::new(channel.clone()).check(HealthCheckRequest::default()).await;
+            if let Err(status) = asked {
+                // The call was not sent, so it is safe to retry.
+                assert!(was_not_sent(&status), "{status:?}");
+                again += 1;
+                ask(&channel).await;
+            }
+            calls += 1;
+            sleep(Duration::from_millis(1)).await;
+        }
+        println!("{calls} calls over {} connections, {again} once more", port.places.taken().count);
+        // A stream continues on its original connection.
+        port.health.set_service_status("", ServingStatus::NotServing).await;
+        let then = timeout(Duration::from_secs(20), followed.message()).await.unwrap().unwrap().unwrap();
+        assert_ne!(then, first);
+        drop(followed);
+        port.until(|taken| taken.all.len() <= 1).await;
+    }
+
+    #[test]
+    fn connections_do_not_all_end_at_once() {
+        let places = Places::new(Room::default());
+        let all: Vec<Duration> = (0..50).map(|_| places.stays()).collect();
+        let (hour, sixth) = (Duration::from_secs(3600), Duration::from_secs(600));
+        assert!(all.iter().all(|stays| (hour..=hour + sixth).contains(stays)), "{all:?}");
+        assert!(all.iter().max().unwrap().abs_diff(*all.iter().min().unwrap()) > sixth / 4, "{all:?}");
+    }
+
+    #[tokio::test]
+    async fn a_connection_that_ends_gives_its_place_back() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let _client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let places = Places::new(Room::default());
+        let guest = Box::pin(places.guests(TcpListenerStream::new(listener))).next().await;
+        assert_eq!(places.taken().all.len(), 1);
+        drop(guest.unwrap().unwrap());
+        assert_eq!(places.taken().all.len(), 0);
+    }
+}

@@ -1,0 +1,63 @@
+//! Probes: the health checks that monitors and resources run on things outside the node. This crate knows
+//! nothing of the cluster.
+//!
+//! The node renews leases, so it runs no probe itself. Two helper processes (this same executable) do: one
+//! without privileges, and one with the node's. Each starts on first use and is replaced if it exits or
+//! hangs, which only delays checks.
+//!
+//! | module | purpose |
+//! |---|---|
+//! | [`table`] | the probe types: **a new one needs a file, and a line there** |
+//! | [`ip`], [`exec`], [`http`], [`disk`], [`process`] … | one type each |
+//! | [`talk`] | connections and dialogues with network services |
+//! | [`client`] | third-party client programs |
+//! | [`sockets`] | cheap short-lived TCP connections |
+//! | [`keeper`] | the node's side: starts, calls and replaces helpers |
+//! | [`password`] | reads passwords for the unprivileged helper |
+//! | [`mail`], [`post`] | not health checks: alert delivery over the same protocols |
+//! | [`helper`] | the helper's side |
+//! | [`places`] | limits work that may hang in uninterruptible I/O |
+//! | [`doing`] | the current step of a probe, for its timeout message |
+
+mod client;
+mod database;
+mod disk;
+mod dns;
+mod doing;
+mod exec;
+mod floating_ip;
+mod ftp;
+pub mod helper;
+mod http;
+mod imap4;
+mod ip;
+pub mod keeper;
+mod ldap;
+mod mail;
+mod multi;
+mod mysql;
+mod nfs;
+mod nic;
+mod oracle;
+mod password;
+pub mod places;
+mod pop3;
+mod post;
+mod postgresql;
+mod process;
+mod rights;
+mod samba;
+mod smtp;
+mod sockets;
+pub mod table;
+mod talk;
+mod tcp;
+mod tls;
+mod wire;
+
+pub use helper::{HELPER_COMMAND, play};
+pub use keeper::Looks;
+pub use nic::NIC;
+pub use places::Places;
+pub use rights::Rights;
+pub use table::{Fault, LOOKS, Look, look, look_here};

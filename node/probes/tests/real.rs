@@ -1,0 +1,461 @@
+//! Tests the probes against real servers from Debian's packages. Each runs on loopback, in a temporary
+//! directory.
+#![allow(clippy::unwrap_used)]
+
+use std::{
+    collections::BTreeMap,
+    env, fs,
+    io::Write as _,
+    net::TcpListener,
+    os::unix::{fs::chown, process::CommandExt as _},
+    path::{Path, PathBuf},
+    process::{Child, Command, Stdio},
+    time::{Duration, Instant},
+};
+
+use nix::{
+    sys::signal::{Signal, kill},
+    unistd::{Pid, User, geteuid},
+};
+use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
+use tasuki_core::{
+    config::{TypedConfig, Value},
+    monitor::LookOrder,
+};
+use tasuki_probes::{Places, look, look_here};
+use tempfile::TempDir;
+use tokio::time::sleep;
+
+const LIMIT: Duration = Duration::from_secs(10);
+/// What a slow machine may need to start a database.
+const STARTED: Duration = Duration::from_secs(120);
+const PASSWORD: &str = "pencil & päper";
+
+/// The program, wherever Debian has it. Says so where it is not.
+fn program(name: &str, package: &str) -> Option<PathBuf> {
+    let usual = env::var_os("PATH").unwrap_or_default();
+    let places = env::split_paths(&usual).chain(["/usr/sbin".into()]);
+    let databases = fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
+    let places = databases.map(|version| version.path().join("bin")).chain(places);
+    let found = places.map(|place| place.join(name)).find(|file| file.is_file());
+    let why = match found {
+        None => format!("{name} is not installed (package {package})"),
+        Some(_) if !geteuid().is_root() => format!("only root can start {name} for a test"),
+        found => return found,
+    };
+    println!("skipped, because {why}");
+    None
+}
+
+/// A server that ends with its test.
+struct Server {
+    child: Child,
+    port: u16,
+    folder: TempDir,
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        let pid = Pid::from_raw(self.child.id().try_into().unwrap());
+        let _it_may_have_ended = kill(pid, Signal::SIGTERM);
+        let began = Instant::now();
+        while began.elapsed() < LIMIT && self.child.try_wait().is_ok_and(|ended| ended.is_none()) {
+            std::thread::sleep(Duration::from_millis(20));
+        }
+        let _either_way = (self.child.kill(), self.child.wait());
+    }
+}
+
+fn free_port() -> u16 {
+    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
+}
+
+impl Server {
+    fn start(program: &Path, folder: TempDir, port: u16, arguments: &[&str], user: Option<&User>) -> Self {
+        let log = fs::File::create(folder.path().join("log")).unwrap();
+        let mut command = Command::new(program);
+        command.args(arguments).current_dir(folder.path()).stdin(Stdio::null());
+        command.stdout(log.try_clone().unwrap()).stderr(log);
+        if let Some(user) = user {
+            command.uid(user.uid.as_raw()).gid(user.gid.as_raw());
+        }
+        Self { child: command.spawn().unwrap(), port, folder }
+    }
+
+    async fn seen(&self, kind: &str, own: &[(&str, &str)]) -> Result<(), String> {
+        let usual = look(kind).unwrap().keys.iter();
+        let usual = usual.filter_map(|key| Some((key.name.to_owned(), key.default.value()?)));
+        let place = [
+            ("address".to_owned(), Value::String("127.0.0.1".to_owned())),
+            ("port".to_owned(), Value::Integer(self.port.into())),
+        ];
+        let value = |text: &str| match text {
+            "true" => Value::Boolean(true),
+            _ => Value::String(text.to_owned()),
+        };
+        let own = own.iter().map(|(key, text)| ((*key).to_owned(), value(text)));
+        let values = usual.chain(place).chain(own).collect();
+        let what = TypedConfig { name: kind.into(), values, per_server: BTreeMap::new() };
+        let order = LookOrder { what, program: None, limit: LIMIT, for_lease: false };
+        look_here(order, Places::default()).await.map(drop).map_err(|error| error.to_string())
+    }
+
+    /// Waits until it is well, and tells why it is not in the end.
+    async fn is_well(&self, kind: &str, own: &[(&str, &str)]) {
+        let began = Instant::now();
+        while let Err(why) = self.seen(kind, own).await {
+            let log = fs::read_to_string(self.folder.path().join("log")).unwrap_or_default();
+            assert!(began.elapsed() < STARTED, "{kind}: {why}\n{log}");
+            sleep(Duration::from_millis(100)).await;
+        }
+    }
+}
+
+fn folder() -> TempDir {
+    let folder = tempfile::Builder::new().prefix("looks-").tempdir_in("/tmp").unwrap();
+    open_to_all(folder.path());
+    folder
+}
+
+fn open_to_all(path: &Path) {
+    use std::os::unix::fs::PermissionsExt as _;
+    fs::set_permissions(path, fs::Permissions::from_mode(0o755)).unwrap();
+}
+
+#[tokio::test]
+async fn exim_takes_commands() {
+    let Some(exim) = program("exim4", "exim4-daemon-light") else { return };
+    let (folder, port) = (folder(), free_port());
+    let path = folder.path().display();
+    let settings = format!(
+        "primary_hostname = mail.example\nlocal_interfaces = 127.0.0.1\ndaemon_smtp_ports = {port}\n\
+         spool_directory = {path}\nlog_file_path = {path}/%slog\npid_file_path = {path}/pid\n\
+         keep_environment =\n"
+    );
+    let user = User::from_name("Debian-exim").unwrap().unwrap();
+    chown(folder.path(), Some(user.uid.as_raw()), None).unwrap(); // it keeps its logs there
+    let file = folder.path().join("exim.conf");
+    fs::write(&file, settings).unwrap();
+    let server = Server::start(&exim, folder, port, &["-bdf", "-C", file.to_str().unwrap()], None);
+    server.is_well("smtp", &[]).await;
+    server.is_well("tcp", &[("contains", "220 mail.example ESMTP")]).await;
+}
+
+#[tokio::test]
+async fn dovecot_takes_commands() {
+    let packages = "dovecot-imapd and dovecot-pop3d";
+    let Some(dovecot) = program("dovecot", packages) else { return };
+    if !["imap-login", "pop3-login"].iter().all(|name| Path::new("/usr/lib/dovecot").join(name).is_file()) {
+        return println!("skipped, because not all of Dovecot is installed (packages {packages})");
+    }
+    let (folder, port, pop3) = (folder(), free_port(), free_port());
+    let path = folder.path().display();
+    let settings = format!(
+        "base_dir = {path}/run\nstate_dir = {path}/run\nlog_path = {path}/log\nlisten = 127.0.0.1\nssl = no\n\
+         protocols = imap pop3\nmail_location = maildir:{path}/mail\n\
+         passdb {{\n driver = static\n args = nopassword=y\n}}\n\
+         userdb {{\n driver = static\n args = uid=65534 gid=65534 home={path}\n}}\n\
+         service imap-login {{\n inet_listener imap {{\n port = {port}\n }}\n inet_listener imaps {{\n port = 0\n }}\n}}\n\
+         service pop3-login {{\n inet_listener pop3 {{\n port = {pop3}\n }}\n inet_listener pop3s {{\n port = 0\n }}\n}}\n"
+    );
+    let file = folder.path().join("dovecot.conf");
+    fs::write(&file, settings).unwrap();
+    let mut server = Server::start(&dovecot, folder, port, &["-F", "-c", file.to_str().unwrap()], None);
+    server.is_well("imap4", &[]).await;
+    server.port = pop3;
+    server.is_well("pop3", &[]).await;
+}
+
+#[tokio::test]
+async fn vsftpd_takes_commands() {
+    let Some(vsftpd) = program("vsftpd", "vsftpd") else { return };
+    let (folder, port) = (folder(), free_port());
+    let path = folder.path().display();
+    let settings = format!(
+        "listen=YES\nlisten_address=127.0.0.1\nlisten_port={port}\nbackground=NO\nanonymous_enable=YES\n\
+         anon_root={path}\nsecure_chroot_dir={path}\nxferlog_enable=NO\n"
+    );
+    let file = folder.path().join("vsftpd.conf");
+    fs::write(&file, settings).unwrap();
+    let server = Server::start(&vsftpd, folder, port, &[file.to_str().unwrap()], None);
+    server.is_well("ftp", &[]).await;
+}
+
+#[tokio::test]
+async fn dnsmasq_knows_a_name() {
+    let Some(dnsmasq) = program("dnsmasq", "dnsmasq-base") else { return };
+    let (folder, port) = (folder(), free_port());
+    let at = format!("--port={port}");
+    let only_here = ["--listen-address=127.0.0.1", "--bind-interfaces", "--no-resolv", "--no-hosts", &at];
+    let here = ["--keep-in-foreground", "--conf-file=/dev/null", "--pid-file", "--user=root"];
+    let names = ["--address=/shop.test/10.1.0.88", "--address=/shop.test/fd00::88", "--local=/test/"];
+    let server = Server::start(&dnsmasq, folder, port, &[&only_here[..], &here, &names].concat(), None);
+    server.is_well("dns", &[("ask", "shop.test"), ("contains", "10.1.0.88")]).await;
+    server.is_well("dns", &[("ask", "Shop.Test."), ("record", "AAAA"), ("contains", "fd00::88")]).await;
+    let why = server.seen("dns", &[("ask", "mail.test")]).await.unwrap_err();
+    assert!(why.contains("NXDOMAIN"), "{why}");
+    let why = server.seen("dns", &[("ask", "mail.example")]).await.unwrap_err();
+    assert!(why.contains("REFUSED"), "{why}");
+}
+
+/// The certificate of an authority, and one for `db.example` with its key, as files of `owner`.
+fn certificates(folder: &Path, owner: Option<&User>) -> [String; 3] {
+    let authority_key = KeyPair::generate().unwrap();
+    let mut params = CertificateParams::new(Vec::new()).unwrap();
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    let authority = params.self_signed(&authority_key).unwrap();
+    let key = KeyPair::generate().unwrap();
+    let own = CertificateParams::new(vec!["db.example".to_owned()]).unwrap();
+    let own = own.signed_by(&key, &Issuer::new(params, authority_key)).unwrap();
+    [("ca.pem", authority.pem()), ("own.pem", own.pem()), ("key.pem", key.serialize_pem())].map(
+        |(name, text)| {
+            let file = folder.join(name);
+            fs::write(&file, text).unwrap();
+            if name == "key.pem" {
+                use std::os::unix::fs::PermissionsExt as _;
+                fs::set_permissions(&file, fs::Permissions::from_mode(0o600)).unwrap();
+            }
+            if let Some(owner) = owner {
+                chown(&file, Some(owner.uid.as_raw()), Some(owner.gid.as_raw())).unwrap();
+            }
+            file.display().to_string()
+        },
+    )
+}
+
+fn run(program: &Path, arguments: &[&str], user: Option<&User>) {
+    let mut command = Command::new(program);
+    command.args(arguments).current_dir("/");
+    if let Some(user) = user {
+        command.uid(user.uid.as_raw()).gid(user.gid.as_raw());
+    }
+    let ended = command.output().unwrap();
+    assert!(ended.status.success(), "{program:?}: {}", String::from_utf8_lossy(&ended.stderr));
+}
+
+#[tokio::test]
+async fn postgresql_takes_log_ins_and_queries() {
+    let Some(initdb) = program("initdb", "postgresql") else { return };
+    let Some(user) = User::from_name("postgres").unwrap() else {
+        return println!("skipped, because there is no user postgres");
+    };
+    let (folder, port) = (folder(), free_port());
+    let (path, text) = (folder.path(), |path: PathBuf| path.display().to_string());
+    chown(path, Some(user.uid.as_raw()), Some(user.gid.as_raw())).unwrap();
+    let [ca, own, key] = certificates(path, Some(&user));
+    let (data, password) = (text(path.join("data")), text(path.join("password")));
+    fs::write(&password, PASSWORD).unwrap();
+    let file = format!("--pwfile={password}");
+    run(
+        &initdb,
+        &["-D", &data, "-U", "watch", "-A", "scram-sha-256", &file, "--no-sync", "-E", "UTF8", "--locale=C"],
+        Some(&user),
+    );
+    let (at, socket) = (port.to_string(), format!("{}/.s.PGSQL.{port}", path.display()));
+    let settings = [
+        "listen_addresses=127.0.0.1".to_owned(),
+        format!("unix_socket_directories={}", path.display()),
+        "ssl=on".to_owned(),
+        format!("ssl_cert_file={own}"),
+        format!("ssl_key_file={key}"),
+    ];
+    let mut arguments = vec!["-D", &data, "-p", &at];
+    arguments.extend(settings.iter().flat_map(|setting| ["-c", setting.as_str()]));
+    let server = Server::start(&initdb.with_file_name("postgres"), folder, port, &arguments, Some(&user));
+    server.is_well("postgresql", &[]).await;
+
+    let known = [("user", "watch"), ("password", PASSWORD), ("database", "postgres")];
+    let ask = |more: &[(&'static str, &'static str)]| [&known[..], more].concat();
+    let sum = ("query", "SELECT sum(n) FROM generate_series(1, 1000) AS n");
+    assert_eq!(server.seen("postgresql", &ask(&[sum])).await, Ok(()));
+    assert_eq!(server.seen("postgresql", &ask(&[("query", "SELECT repeat('x', 9000000)")])).await, Ok(()));
+    let secured = [&known[..], &[sum, ("tls", "true"), ("ca", &ca), ("host", "db.example")]].concat();
+    assert_eq!(server.seen("postgresql", &secured).await, Ok(()));
+    assert_eq!(server.seen("postgresql", &[&known[..], &[("address", &socket)]].concat()).await, Ok(()));
+
+    let why = server.seen("postgresql", &ask(&[("query", "SELECT 1 / 0")])).await.unwrap_err();
+    assert!(why.ends_with("\"ERROR: division by zero\""), "{why}");
+    let why = server.seen("postgresql", &ask(&[("database", "shop")])).await.unwrap_err();
+    assert!(why.ends_with("\"FATAL: database \\\"shop\\\" does not exist\""), "{why}");
+    let why = server.seen("postgresql", &ask(&[("password", "a wrong one")])).await.unwrap_err();
+    assert!(why.ends_with("\"FATAL: password authentication failed for user \\\"watch\\\"\""), "{why}");
+}
+
+/// MariaDB and MySQL, which differ in how passwords are shown to be known.
+#[tokio::test]
+async fn mariadb_takes_log_ins_and_queries() {
+    let Some(server) = program("mariadbd", "mariadb-server") else { return };
+    let Some(install) = program("mariadb-install-db", "mariadb-server") else { return };
+    let Some(_it_needs) = program("my_print_defaults", "mariadb-server") else { return };
+    let folder = folder();
+    let data = format!("--datadir={}/data", folder.path().display());
+    run(&install, &["--no-defaults", &data, "--user=root", "--skip-test-db"], None);
+    database(&server, folder, "mysql_native_password", Ok(())).await;
+}
+
+#[tokio::test]
+async fn mysql_takes_log_ins_and_queries() {
+    let Some(server) = program("mysqld", "mysql-server, which Debian does not have") else { return };
+    let version = Command::new(&server).args(["--no-defaults", "--version"]).output().unwrap().stdout;
+    if String::from_utf8_lossy(&version).contains("MariaDB") {
+        return println!("skipped, because mysqld is a MariaDB here");
+    }
+    let folder = folder();
+    let data = format!("--datadir={}/data", folder.path().display());
+    run(&server, &["--no-defaults", &data, "--user=root", "--initialize-insecure"], None);
+    database(&server, folder, "caching_sha2_password", Err("use `tls = true`")).await;
+}
+
+/// Starts it with a user whose password is shown in this way; `open` is what comes of that where others could listen.
+async fn database(program: &Path, folder: TempDir, way: &str, open: Result<(), &str>) {
+    let (path, port) = (folder.path(), free_port());
+    let [ca, own, key] = certificates(path, None);
+    let file = |name: &str| path.join(name).display().to_string();
+    let (begin, socket) = (file("begin.sql"), file("socket"));
+    let made = match way {
+        "caching_sha2_password" => format!("IDENTIFIED WITH {way} BY '{PASSWORD}'"),
+        _ => format!("IDENTIFIED BY '{PASSWORD}'"),
+    };
+    fs::write(&begin, format!("CREATE USER watch@'%' {made};\nGRANT ALL ON *.* TO watch@'%';\n")).unwrap();
+    let arguments = [
+        "--no-defaults".to_owned(),
+        format!("--datadir={}", file("data")),
+        format!("--port={port}"),
+        format!("--socket={socket}"),
+        format!("--pid-file={}", file("pid")),
+        format!("--init-file={begin}"),
+        format!("--ssl-cert={own}"),
+        format!("--ssl-key={key}"),
+        "--bind-address=127.0.0.1".to_owned(),
+        "--user=root".to_owned(),
+        "--character-set-server=utf8mb4".to_owned(),
+    ];
+    let mut arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
+    if way == "caching_sha2_password" {
+        arguments.push("--mysqlx=OFF");
+    }
+    let server = Server::start(program, folder, port, &arguments, None);
+    server.is_well("mysql", &[]).await;
+
+    let known = [("user", "watch"), ("password", PASSWORD), ("database", "mysql")];
+    let sum = ("query", "SELECT count(*) FROM information_schema.columns");
+    let ask = |more: &[(&'static str, &'static str)]| [&known[..], more].concat();
+    match (server.seen("mysql", &ask(&[sum])).await, open) {
+        (Ok(()), Ok(())) => {}
+        (Err(why), Err(word)) => assert!(why.contains(word) && !why.contains("pencil"), "{why}"),
+        (seen, expected) => panic!("{seen:?} instead of {expected:?}"),
+    }
+    let secured = [&known[..], &[sum, ("tls", "true"), ("ca", &*ca), ("host", "db.example")]].concat();
+    let local = [&known[..], &[sum, ("address", &*socket)]].concat();
+    for _ in 0..2 {
+        // The second time it may know the proof.
+        assert_eq!(server.seen("mysql", &secured).await, Ok(()));
+        assert_eq!(server.seen("mysql", &local).await, Ok(()));
+    }
+    let long = [&local[..], &[("query", "SELECT repeat('x', 9000000)")]].concat();
+    assert_eq!(server.seen("mysql", &long).await, Ok(()));
+    let why =
+        server.seen("mysql", &[&local[..], &[("query", "SELECT * FROM shop.t")]].concat()).await.unwrap_err();
+    assert!(why.contains("\"ERROR 1") && why.contains("shop"), "{why}");
+    let why = server.seen("mysql", &[&local[..], &[("password", "a wrong one")]].concat()).await.unwrap_err();
+    assert!(why.contains("ERROR 1045 (28000): Access denied for user 'watch'"), "{why}");
+    // Nobody is shut out by looks without a user.
+    for _ in 0..110 {
+        assert_eq!(server.seen("mysql", &[]).await, Ok(()));
+    }
+}
+
+#[tokio::test]
+async fn slapd_takes_log_ins() {
+    let Some(slapd) = program("slapd", "slapd") else { return };
+    let (folder, port, secure) = (folder(), free_port(), free_port());
+    let [ca, own, key] = certificates(folder.path(), None);
+    let path = folder.path().display().to_string();
+    let settings = format!(
+        "include /etc/ldap/schema/core.schema\nmodulepath /usr/lib/ldap\nmoduleload back_mdb\npidfile {path}/pid\n\
+         TLSCACertificateFile {ca}\nTLSCertificateFile {own}\nTLSCertificateKeyFile {key}\n\
+         database mdb\nsuffix \"dc=example\"\nrootdn \"cn=watch,dc=example\"\nrootpw \"{PASSWORD}\"\n\
+         directory {path}\n"
+    );
+    let file = folder.path().join("slapd.conf");
+    fs::write(&file, settings).unwrap();
+    let socket = format!("{path}/socket");
+    let places = [
+        format!("ldap://127.0.0.1:{port}"),
+        format!("ldaps://127.0.0.1:{secure}"),
+        format!("ldapi://{}", socket.replace('/', "%2F")),
+    ];
+    let arguments = ["-d", "0", "-h", &places.join(" "), "-f", file.to_str().unwrap()];
+    let mut server = Server::start(&slapd, folder, port, &arguments, None);
+    server.is_well("ldap", &[]).await;
+
+    let known = [("user", "cn=watch,dc=example"), ("password", PASSWORD)];
+    let local = [&known[..], &[("address", &*socket)]].concat();
+    assert_eq!(server.seen("ldap", &local).await, Ok(()));
+    let why = server.seen("ldap", &[&local[..], &[("password", "a wrong one")]].concat()).await.unwrap_err();
+    assert!(why.ends_with("authentication failed (code 49)"), "{why}");
+    server.port = secure;
+    let secured = [&known[..], &[("tls", "true"), ("ca", &*ca), ("host", "db.example")]].concat();
+    assert_eq!(server.seen("ldap", &secured).await, Ok(()));
+}
+
+#[tokio::test]
+async fn ganesha_answers_empty_calls() {
+    let Some(ganesha) = program("ganesha.nfsd", "nfs-ganesha") else { return };
+    let (folder, port) = (folder(), free_port());
+    let path = folder.path().display();
+    let settings = format!(
+        "NFS_CORE_PARAM {{ NFS_Port = {port}; Protocols = 4; Bind_addr = 127.0.0.1; Enable_NLM = false; \
+         Enable_RQUOTA = false; Enable_UDP = false; }}\n\
+         NFSV4 {{ Graceless = true; RecoveryBackend = fs; RecoveryRoot = {path}; }}\n"
+    );
+    let file = folder.path().join("ganesha.conf");
+    fs::write(&file, settings).unwrap();
+    let (log, pid) = (format!("{path}/ganesha.log"), format!("{path}/pid"));
+    let arguments = ["-F", "-L", &log, "-p", &pid, "-f", file.to_str().unwrap()];
+    Server::start(&ganesha, folder, port, &arguments, None).is_well("nfs", &[]).await;
+}
+
+#[tokio::test]
+async fn samba_lets_us_into_a_share() {
+    let Some(smbd) = program("smbd", "samba") else { return };
+    let Some(smbpasswd) = program("smbpasswd", "samba-common-bin") else { return };
+    let (folder, port) = (folder(), free_port());
+    let path = folder.path().display();
+    let own = ["private", "lock", "state", "cache", "pid", "ncalrpc"].map(|name| {
+        fs::create_dir(folder.path().join(name)).unwrap();
+        let key = if name == "ncalrpc" { "ncalrpc dir".to_owned() } else { format!("{name} directory") };
+        format!("{key} = {path}/{name}\n")
+    });
+    let files = folder.path().join("files");
+    fs::create_dir(&files).unwrap();
+    open_to_all(&files);
+    let settings = format!(
+        "[global]\nserver role = standalone\nlog file = {path}/smbd.log\nsmb ports = {port}\n\
+         interfaces = 127.0.0.1\nbind interfaces only = yes\ndisable spoolss = yes\nload printers = no\n{}\
+         [files]\npath = {path}/files\n[open]\npath = {path}/files\nguest ok = yes\n",
+        own.concat()
+    );
+    let file = folder.path().join("smb.conf");
+    fs::write(&file, settings).unwrap();
+    let settings = file.to_str().unwrap();
+    let mut known = Command::new(smbpasswd);
+    let known = known.args(["-c", settings, "-s", "-a", "root"]).stdin(Stdio::piped()).stdout(Stdio::null());
+    let mut known = known.spawn().unwrap();
+    writeln!(known.stdin.take().unwrap(), "{PASSWORD}\n{PASSWORD}").unwrap();
+    assert!(known.wait().unwrap().success());
+    // In a process group of its own, which it ends with itself.
+    let arguments = ["--foreground", "-s", settings];
+    let server = Server::start(&smbd, folder, port, &arguments, None);
+    server.is_well("samba", &[]).await;
+
+    let Some(_it_enters) = program("smbclient", "smbclient") else { return };
+    assert_eq!(server.seen("samba", &[("share", "open")]).await, Ok(()));
+    let user = [("share", "files"), ("user", "root"), ("password", PASSWORD)];
+    assert_eq!(server.seen("samba", &user).await, Ok(()));
+    let wrong = [&user[..], &[("password", "a wrong one")]].concat();
+    let why = server.seen("samba", &wrong).await.unwrap_err();
+    assert!(why.contains("NT_STATUS_LOGON_FAILURE"), "{why}");
+    let why = server.seen("samba", &[("share", "none")]).await.unwrap_err();
+    assert!(why.contains("NT_STATUS_BAD_NETWORK_NAME"), "{why}");
+}

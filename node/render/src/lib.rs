@@ -1,0 +1,386 @@
+//! Renders tables and text from the same values that `--json` prints.
+
+pub mod clocks;
+pub mod forecast;
+pub mod mirror;
+pub mod resources;
+pub mod spans;
+pub mod table;
+pub mod times;
+pub mod words;
+
+use tasuki_app::{
+    explain::Explanation,
+    monitors::{MonitorOn, MonitorStatus},
+    status::{ClusterStatus, GroupStatus, MemberKind, ModeName, PathStatus, ServerState, ServerStatus},
+};
+use tasuki_core::{
+    config::HeartbeatPath,
+    membership::view::PathState,
+    registry::{
+        Change,
+        state::{GroupState, MonitorState, ResourceState, Target},
+    },
+    time::WallTime,
+};
+
+use crate::table::{Cell, Style, table};
+
+/// The warning on output from a server without quorum.
+pub const OLD: &str = "No quorum: this is the last state that this server applied, and it may be stale.";
+
+/// Renders the cluster overview. `now` is the client's wall clock.
+#[must_use]
+pub fn cluster(status: &ClusterStatus, now: WallTime, color: bool) -> String {
+    let (mode, style) = match status.mode {
+        ModeName::Running => ("running", Style::Good),
+        ModeName::Suspended => ("suspended: groups keep running, unmanaged", Style::Warn),
+        ModeName::Stopping => ("shutting down", Style::Warn),
+    };
+    let leader = match &status.leader {
+        Some(leader) => format!("led by {leader} (term {})", status.term),
+        None => Style::Bad.paint("no leader", color),
+    };
+    let mut text = format!(
+        "Cluster {}: {}, {leader}, revision {}, as {} sees it\n",
+        Style::Bold.paint(&status.cluster, color),
+        style.paint(mode, color),
+        status.revision,
+        status.seen_from
+    );
+    if !status.confirmed {
+        text.push_str(&Style::Bad.paint(OLD, color));
+        text.push('\n');
+    }
+    let survival = status.survival.sentence(status.confirmed);
+    let style = if status.survival.keeps_all() { Style::Good } else { Style::Warn };
+    text.push_str(&format!("Can the cluster lose one more server? {}\n\n", style.paint(&survival, color)));
+    text.push_str(&servers(&status.servers, &status.seen_from, color));
+    for warning in words::warnings(&status.warnings) {
+        text.push_str(&format!("{}\n", Style::Warn.paint(&warning, color)));
+    }
+    if !status.groups.is_empty() {
+        text.push('\n');
+        text.push_str(&groups(&status.groups, now, color));
+    }
+    if !status.monitors.is_empty() {
+        text.push('\n');
+        text.push_str(&monitors(&status.monitors, color));
+    }
+    text
+}
+
+/// Renders one row per server, with a column per network. `here` is the responding server.
+#[must_use]
+pub fn servers(servers: &[ServerStatus], here: &tasuki_core::ids::ServerName, color: bool) -> String {
+    let mut networks: Vec<&str> =
+        servers.iter().flat_map(|server| &server.paths).map(|path| path.network.as_str()).collect();
+    networks.sort_unstable();
+    networks.dedup();
+    let mut heading = vec!["SERVER", "STATE", "ROLE"];
+    heading.extend(&networks);
+    heading.extend(["GROUPS", "NOTE"]);
+    let rows: Vec<Vec<Cell>> = servers
+        .iter()
+        .map(|server| {
+            let (state, style) = server_state(server);
+            let role = match (server.leader, server.voter, server.state) {
+                _ if server.kind == MemberKind::Register => "tie-break",
+                _ if server.kind == MemberKind::Voter && server.voter => "witness, voter",
+                _ if server.kind == MemberKind::Voter => "witness",
+                (true, ..) => "leader",
+                (_, true, _) => "voter",
+                (_, _, ServerState::NotJoined) => "",
+                _ => "learner",
+            };
+            let mut row = vec![server.name.as_str().into(), Cell::new(state, style), role.into()];
+            for network in &networks {
+                let path = server.paths.iter().find(|path| path.network.as_str() == *network);
+                row.push(match path {
+                    Some(path) => path_cell(path),
+                    None if server.name == *here => Cell::new("(here)", Style::Dim),
+                    None => Cell::new("-", Style::Dim),
+                });
+            }
+            let groups: Vec<&str> = server.groups.iter().map(|group| group.as_str()).collect();
+            row.push(groups.join(" ").into());
+            row.push(note(server).into());
+            row
+        })
+        .collect();
+    table(&heading, &rows, color)
+}
+
+pub fn server_state(server: &ServerStatus) -> (&'static str, Style) {
+    match server.state {
+        ServerState::NotJoined => ("not joined", Style::Dim),
+        ServerState::Up if server.silent => ("up, silent", Style::Bad),
+        ServerState::Up if server.caution => ("up, Caution", Style::Warn),
+        ServerState::Up if server.standby => ("up, standby", Style::Warn),
+        ServerState::Up => ("up", Style::Good),
+        ServerState::Leaving => ("leaving", Style::Warn),
+        ServerState::Down => ("down", Style::Bad),
+        ServerState::Heard => ("heard", Style::Good),
+        ServerState::NotHeard => ("not heard", Style::Bad),
+        ServerState::Joined => ("joined", Style::Dim),
+    }
+}
+
+pub fn note(server: &ServerStatus) -> String {
+    let because = server.because.as_ref();
+    let because = because.filter(|_| matches!(server.state, ServerState::Down | ServerState::NotHeard));
+    let health = match (because, server.lease_left_ms) {
+        (Some(because), _) => Some(because.clone()),
+        (None, Some(0)) => Some("no lease".to_owned()),
+        (None, _) => heard_aside(server),
+    };
+    let standby = server.standby.then(|| match server.standby_until {
+        Some(until) => format!("on standby until {until}"),
+        None => "on standby".to_owned(),
+    });
+    health.into_iter().chain(standby).collect::<Vec<_>>().join("; ")
+}
+
+/// A note for a server that is alive but unreachable on every network, so it gets no lease from here (R21).
+fn heard_aside(server: &ServerStatus) -> Option<String> {
+    let heard =
+        server.paths.iter().filter(|path| matches!(path.state, PathState::Normal | PathState::Caution));
+    let heard: Vec<_> = heard.map(|path| &path.network).collect();
+    let aside = !heard.is_empty() && heard.iter().all(|path| HeartbeatPath::is_evidence_only(path));
+    let names: Vec<&str> = heard.iter().map(|path| path.as_str()).collect();
+    aside.then(|| format!("heard only on {}", names.join(", ")))
+}
+
+#[allow(clippy::cast_precision_loss, reason = "microseconds of a round trip, shown with two digits")]
+fn path_cell(path: &PathStatus) -> Cell {
+    let mut text = match path.state {
+        // "Error" would suggest a fault of the server; the path is only silent.
+        PathState::Error => "silent".to_owned(),
+        state => state.to_string(),
+    };
+    if matches!(path.state, PathState::Normal | PathState::Caution) {
+        text.push_str(&format!(" {:.2}ms", path.latency_us as f64 / 1000.0));
+    }
+    if path.loss_percent > 0 && path.state != PathState::Error {
+        text.push_str(&format!(" {}% lost", path.loss_percent));
+    }
+    // The duration is shown only for unhealthy paths, to save width.
+    if matches!(path.state, PathState::Caution | PathState::Error) {
+        text.push_str(&format!(" for {}", span(path.state_for_ms / 1000)));
+    }
+    let style = match path.state {
+        PathState::Normal => Style::Good,
+        PathState::Caution => Style::Warn,
+        PathState::Error => Style::Bad,
+        PathState::Unused | PathState::Unknown => Style::Dim,
+    };
+    Cell::new(text, style)
+}
+
+/// Renders one row per group.
+#[must_use]
+pub fn groups(groups: &[GroupStatus], now: WallTime, color: bool) -> String {
+    let rows: Vec<Vec<Cell>> = groups
+        .iter()
+        .map(|group| {
+            let wanted = match group.target {
+                Target::Online => "online",
+                Target::Offline => "offline",
+            };
+            vec![
+                group.name.as_str().into(),
+                group_cell(group.state),
+                group.server.as_ref().map_or_else(|| "-".to_owned(), ToString::to_string).into(),
+                since(group.since, now).into(),
+                wanted.into(),
+                group.next.as_ref().map_or_else(String::new, ToString::to_string).into(),
+                with_failures(group_because(group), group, now).into(),
+            ]
+        })
+        .collect();
+    table(&["GROUP", "STATE", "SERVER", "SINCE", "DESIRED", "NEXT", "REASON"], &rows, color)
+}
+
+/// The reason for a group's placement. While the group is being released, the stored text is shown as it is.
+pub fn group_because(group: &GroupStatus) -> String {
+    let reason = group.reason.as_deref().unwrap_or_default();
+    if group.releasing {
+        reason.to_owned()
+    } else {
+        words::because(reason, group.server.is_some()).into_owned()
+    }
+}
+
+/// Appends the failure count of the last 24 hours: a group that runs now may have crashed all night.
+fn with_failures(because: String, group: &GroupStatus, now: WallTime) -> String {
+    const DAY: u64 = 24 * 60 * 60 * 1000;
+    let lately = group.failed_at.iter().filter(|at| now.0.saturating_sub(at.0) < DAY).count();
+    if lately == 0 {
+        return because;
+    }
+    let failed = format!("failed {} in 24 h", words::times(&lately.to_string()));
+    if because.is_empty() { failed } else { format!("{because}; {failed}") }
+}
+
+/// Renders one group with its resources.
+#[must_use]
+pub fn group(group: &GroupStatus, now: WallTime, color: bool) -> String {
+    let mut text = groups(std::slice::from_ref(group), now, color);
+    let rows: Vec<Vec<Cell>> = group
+        .resources
+        .iter()
+        .map(|resource| {
+            vec![
+                resource.name.as_str().into(),
+                resource.kind.as_str().into(),
+                resource_cell(resource.state),
+                resource.since.map_or_else(String::new, |at| since(at, now)).into(),
+                resource.detail.as_str().into(),
+            ]
+        })
+        .collect();
+    text.push('\n');
+    text.push_str(&table(&["RESOURCE", "TYPE", "STATE", "SINCE", "DETAIL"], &rows, color));
+    if !group.monitors.is_empty() {
+        text.push('\n');
+        text.push_str(&monitors(&group.monitors, color));
+    }
+    text
+}
+
+/// Renders a summary row per monitor, followed by a row for each server that differs or has details.
+#[must_use]
+pub fn monitors(monitors: &[MonitorStatus], color: bool) -> String {
+    let counter = |count: u32| if count == 0 { String::new() } else { count.to_string() };
+    let mut rows: Vec<Vec<Cell>> = Vec::new();
+    for monitor in monitors {
+        let total = |of: fn(&MonitorOn) -> u32| counter(monitor.servers.iter().map(of).sum());
+        rows.push(vec![
+            monitor.name.as_str().into(),
+            monitor.kind.as_str().into(),
+            monitor_cell(monitor.state),
+            monitor.watches.as_ref().map_or_else(String::new, ToString::to_string).into(),
+            monitor.mends.as_str().into(),
+            total(|on| on.restarts).into(),
+            total(|on| on.failovers).into(),
+            monitor.aside().map_or_else(Cell::default, |aside| Cell::new(aside, Style::Warn)),
+        ]);
+        let differs = |on: &&MonitorOn| {
+            on.state != monitor.state || !on.detail.is_empty() || on.restarts + on.failovers > 0
+        };
+        for on in monitor.servers.iter().filter(differs) {
+            rows.push(vec![
+                format!("  {}", on.server).into(),
+                Cell::default(),
+                monitor_cell(on.state),
+                Cell::default(),
+                Cell::default(),
+                counter(on.restarts).into(),
+                counter(on.failovers).into(),
+                on.detail.as_str().into(),
+            ]);
+        }
+    }
+    let heading = ["MONITOR", "TYPE", "STATE", "TARGET", "RECOVERS", "RESTARTS", "FAILOVERS", "DETAIL"];
+    table(&heading, &rows, color)
+}
+
+fn monitor_cell(state: MonitorState) -> Cell {
+    let style = match state {
+        MonitorState::Normal => Style::Good,
+        MonitorState::Caution => Style::Warn,
+        MonitorState::Error => Style::Bad,
+        MonitorState::Unused | MonitorState::Unknown => Style::Dim,
+    };
+    Cell::new(state, style)
+}
+
+fn group_cell(state: GroupState) -> Cell {
+    match state {
+        GroupState::Online => Cell::new("Online", Style::Good),
+        GroupState::Offline => Cell::new("Offline", Style::Dim),
+        GroupState::OnlinePending => Cell::new("Online Pending", Style::Warn),
+        GroupState::OfflinePending => Cell::new("Offline Pending", Style::Warn),
+        GroupState::Error => Cell::new("Error", Style::Bad),
+        GroupState::Unknown => Cell::new("Unknown", Style::Warn),
+    }
+}
+
+fn resource_cell(state: ResourceState) -> Cell {
+    match state {
+        ResourceState::Online => Cell::new("Online", Style::Good),
+        ResourceState::Intermediate => Cell::new("Intermediate", Style::Warn),
+        ResourceState::Offline => Cell::new("Offline", Style::Dim),
+        ResourceState::OnlinePending => Cell::new("Online Pending", Style::Warn),
+        ResourceState::OfflinePending => Cell::new("Offline Pending", Style::Warn),
+        ResourceState::OnlineFailure => Cell::new("Online Failure", Style::Bad),
+        ResourceState::OfflineFailure => Cell::new("Offline Failure", Style::Bad),
+        ResourceState::Unknown => Cell::new("Unknown", Style::Warn),
+    }
+}
+
+/// Formats a time, and how long ago it was.
+#[must_use]
+pub fn since(at: WallTime, now: WallTime) -> String {
+    let text = at.to_string();
+    let seconds = text.get(..19).unwrap_or(&text).replace('T', " ");
+    format!("{seconds}Z ({})", span(now.0.saturating_sub(at.0) / 1000))
+}
+
+fn span(seconds: u64) -> String {
+    let (days, hours, minutes) = (seconds / 86_400, seconds / 3600 % 24, seconds / 60 % 60);
+    match (days, hours, minutes) {
+        (0, 0, 0) => format!("{seconds}s"),
+        (0, 0, _) => format!("{minutes}m {}s", seconds % 60),
+        (0, ..) => format!("{hours}h {minutes}m"),
+        _ => format!("{days}d {hours}h"),
+    }
+}
+
+/// Renders the output of `tasuki explain`.
+#[must_use]
+pub fn explanation(explanation: &Explanation, now: WallTime, color: bool) -> String {
+    let mut text = groups(std::slice::from_ref(&explanation.group), now, color);
+    let heading = |words: &str| format!("\n{}\n", Style::Bold.paint(words, color));
+    text.push_str(&heading("Reasons"));
+    for sentence in &explanation.because {
+        text.push_str(&format!("  {}\n", words::explained(sentence)));
+    }
+    if !explanation.not_there.is_empty() {
+        text.push_str(&heading("Other servers"));
+    }
+    for not in &explanation.not_there {
+        let (word, style) =
+            if not.available { ("could take it", Style::Good) } else { ("cannot take it", Style::Warn) };
+        text.push_str(&format!("  {}: {}\n", not.server, style.paint(word, color)));
+        for sentence in &not.because {
+            text.push_str(&format!("    {}\n", words::explained(sentence)));
+        }
+    }
+    if !explanation.failures.is_empty() {
+        text.push_str(&heading("Failures"));
+    }
+    for failure in &explanation.failures {
+        text.push_str(&format!("  {failure}\n"));
+    }
+    let lately: Vec<Change> =
+        explanation.history.iter().filter(|change| !words::is_passing(change)).cloned().collect();
+    if !lately.is_empty() {
+        text.push_str(&heading("Recent changes"));
+    }
+    for line in changes(&lately, color) {
+        text.push_str(&format!("  {line}\n"));
+    }
+    text
+}
+
+/// Renders one line per change.
+#[must_use]
+pub fn changes(all: &[Change], color: bool) -> Vec<String> {
+    let line = |change: &Change| {
+        let why = change.reason.as_ref().map_or_else(String::new, |reason| format!(": {reason}"));
+        let line = format!("{:>6}  {}  {}{why}", change.revision, change.at, change.what);
+        format!("{line}  {}", Style::Dim.paint(&format!("({})", change.author), color))
+    };
+    words::changes(all).iter().map(line).collect()
+}

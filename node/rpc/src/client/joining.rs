@@ -1,0 +1,140 @@
+//! Joins a cluster: finds a member that responds, presents the token, and retries while the cluster is busy.
+
+use std::time::Duration;
+
+use tasuki_app::{
+    AppError,
+    error::Exit,
+    joins::{Admission, JoinRequest},
+    wall_now,
+};
+use tasuki_core::{ids::ServerName, registry::level, time::WallTime};
+use tasuki_identity::{Authority, KeyRequest, Token, explain_tls, verify_authority};
+use tasuki_system::printed::chain;
+use tokio::time::{Instant, sleep};
+use tonic::transport::Endpoint;
+
+use super::{Client, resolve};
+
+/// Time to find a responding member, shared among all addresses.
+const FIND_WITHIN: Duration = Duration::from_secs(10);
+/// Timeout of one join request; other joins may be ahead of it.
+const ANSWER_WITHIN: Duration = Duration::from_secs(30);
+/// How long to retry while the cluster is busy or has no leader.
+const BUSY_FOR: Duration = Duration::from_secs(60);
+/// Delay between retries.
+const AGAIN: Duration = Duration::from_millis(500);
+
+/// A request to join.
+pub struct Joining<'a> {
+    pub token: &'a Token,
+    /// The name of the joining server or witness.
+    pub server: &'a ServerName,
+    /// Its key, which identifies it on a retry.
+    pub key: &'a KeyRequest,
+    /// Whether it joins as a witness.
+    pub witness: bool,
+}
+
+/// Why a join failed at one address.
+enum Miss {
+    /// No member of the cluster was reached there.
+    Nobody(AppError),
+    /// The member cannot decide now; retry.
+    Busy(AppError),
+    /// The refusal is final.
+    Refused(AppError),
+}
+
+impl Joining<'_> {
+    /// Tries the addresses in turn until a member accepts or refuses. `waits` is called once if the cluster
+    /// is busy and the request will be retried.
+    ///
+    /// # Errors
+    /// When no member of the token's cluster responds, the cluster refuses, or it stays busy for too long.
+    pub async fn ask(
+        &self,
+        members: &[String],
+        mut waits: impl FnMut(&AppError),
+    ) -> Result<Admission, AppError> {
+        let (began, until) = (wall_now(), Instant::now() + BUSY_FOR);
+        let patience = FIND_WITHIN / u32::try_from(members.len().max(1)).unwrap_or(u32::MAX);
+        let mut busy = None;
+        loop {
+            let mut nobody = Vec::new();
+            for member in members {
+                match self.ask_one(member, patience, began).await {
+                    Ok(admission) => return Ok(admission),
+                    Err(Miss::Refused(error)) => return Err(error),
+                    Err(Miss::Nobody(error)) => nobody.push(error),
+                    Err(Miss::Busy(error)) => {
+                        if busy.is_none() {
+                            waits(&error);
+                        }
+                        busy = Some(error);
+                    }
+                }
+            }
+            let Some(error) = &busy else { return Err(together(nobody)) };
+            if Instant::now() >= until {
+                return Err(self.not_yet(error));
+            }
+            sleep(AGAIN).await;
+        }
+    }
+
+    /// Verifies the member's certificate authority before it sends the token.
+    async fn ask_one(&self, member: &str, patience: Duration, began: WallTime) -> Result<Admission, Miss> {
+        let address = resolve(member).await.map_err(Miss::Nobody)?;
+        let found = verify_authority(address, self.token, patience).await;
+        let authority: Authority = found.map_err(|error| Miss::Nobody(error.into()))?;
+        let unreachable = |why: String| AppError::Unreachable(format!("no answer from {address}: {why}"));
+        let endpoint = Endpoint::from_shared(format!("https://{address}"))
+            .map_err(|error| Miss::Refused(AppError::Failed(chain(&error))))?;
+        let way = authority.way(endpoint.connect_timeout(patience).timeout(ANSWER_WITHIN));
+        let channel =
+            way.map_err(|error| Miss::Refused(error.into()))?.connect().await.map_err(|error| {
+                Miss::Busy(unreachable(explain_tls(&error).unwrap_or_else(|| chain(&error))))
+            })?;
+        let asked = JoinRequest {
+            token_id: self.token.id.clone(),
+            secret: self.token.secret().to_owned(),
+            server: self.server.clone(),
+            public_key: self.key.public_key(),
+            witness: self.witness,
+            level: level::KNOWN,
+            began: Some(began),
+        };
+        Client::over(channel).cluster_join(asked).await.map_err(|error| match error.exit() {
+            Exit::Unreachable => Miss::Busy(error),
+            _ => Miss::Refused(error),
+        })
+    }
+
+    fn not_yet(&self, error: &AppError) -> AppError {
+        AppError::Coded {
+            code: error.code().to_owned(),
+            message: format!("{} was not admitted within {} s: {error}", self.server, BUSY_FOR.as_secs()),
+            remedy: "check `tasuki cluster status` on a member, then repeat this command: the token stays valid for this machine until it expires"
+                .to_owned(),
+            exit: error.exit(),
+        }
+    }
+}
+
+/// Combines the errors of several addresses.
+fn together(mut errors: Vec<AppError>) -> AppError {
+    if errors.len() == 1 {
+        return errors.remove(0);
+    }
+    let Some(first) = errors.first() else {
+        return AppError::Invalid("no address of a member was given".to_owned());
+    };
+    let said: Vec<String> = errors.iter().map(ToString::to_string).collect();
+    AppError::Coded {
+        code: first.code().to_owned(),
+        message: said.join("; "),
+        remedy: first.remedy().to_owned(),
+        exit: first.exit(),
+    }
+}

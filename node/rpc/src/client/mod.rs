@@ -1,0 +1,222 @@
+//! The gRPC client of a node. It mirrors the methods of [`App`](tasuki_app::App), with the same names, values
+//! and errors. The methods are defined next to their handlers, in `edge/grpc`.
+
+mod joining;
+mod place;
+mod wait;
+
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering},
+};
+
+use bytes::Bytes;
+use futures::{Stream, future::BoxFuture, stream};
+use tasuki_app::{AppError, Caller};
+use tasuki_net::listen::was_not_sent;
+use tasuki_proto::{Call, Watch, codec::BytesCodec};
+use tonic::{
+    Request, Response, Status, Streaming, client::Grpc, codegen::http::uri::PathAndQuery,
+    metadata::MetadataValue, transport::Channel,
+};
+
+pub use self::{
+    joining::Joining,
+    place::{PORT, Place, certificate_in, credentials, resolve},
+    wait::{Goal, NODE_GONE},
+};
+use crate::server::{
+    caller::on_behalf,
+    calls::{MAY_BE_OLD, RENEW, TAKES_OLD},
+    convert::{Malformed, OnWire},
+};
+
+/// A connection to a node. Cheap to clone.
+#[derive(Clone)]
+pub struct Client {
+    channel: Channel,
+    /// Where streams open their own connection, because `channel` has a request timeout.
+    place: Option<Place>,
+    /// If set, stale responses are accepted, and response flags are recorded here.
+    asides: Option<Arc<Asides>>,
+}
+
+/// Flags that the node sets in response metadata.
+#[derive(Debug, Default)]
+pub struct Asides {
+    /// The response is not confirmed by a quorum, and may be stale.
+    pub may_be_old: AtomicBool,
+    /// The client certificate is due for renewal.
+    pub renew: AtomicBool,
+}
+
+impl Asides {
+    fn by_header(&self) -> [(&'static str, &AtomicBool); 2] {
+        [(MAY_BE_OLD, &self.may_be_old), (RENEW, &self.renew)]
+    }
+}
+
+async fn unary(
+    grpc: &mut Grpc<Channel>,
+    path: &'static str,
+    request: Request<Vec<u8>>,
+) -> Result<Response<Bytes>, Status> {
+    grpc.ready().await.map_err(|error| Status::unknown(format!("not ready: {error}")))?;
+    grpc.unary(request, PathAndQuery::from_static(path), BytesCodec).await
+}
+
+impl Client {
+    /// Uses an existing connection.
+    #[must_use]
+    pub fn over(channel: Channel) -> Self {
+        Self { channel, place: None, asides: None }
+    }
+
+    /// Reconnects to the same node without a request timeout.
+    ///
+    /// # Errors
+    /// When the node is unreachable.
+    pub async fn patient(self) -> Result<Self, AppError> {
+        let Some(place) = &self.place else { return Ok(self) };
+        Ok(Self { channel: place.for_long().await?, ..self })
+    }
+
+    /// Accepts responses that no quorum confirms, and records response flags in `noted`.
+    #[must_use]
+    pub fn taking_old(self, noted: Arc<Asides>) -> Self {
+        Self { asides: Some(noted), ..self }
+    }
+
+    /// Makes a unary call, and converts the response to a domain type.
+    pub(crate) async fn ask<Q: Call, A: OnWire<Q::Answer>>(&self, request: Q) -> Result<A, AppError> {
+        A::from_wire(self.call(Request::new(request)).await?).map_err(unreadable)
+    }
+
+    /// Like [`Client::ask`], for a server that forwards a request on behalf of its caller.
+    pub(crate) async fn ask_for<Q: Call, A: OnWire<Q::Answer>>(
+        &self,
+        request: Q,
+        by: &Caller,
+    ) -> Result<A, AppError> {
+        A::from_wire(self.call(on_behalf(Request::new(request), by)).await?).map_err(unreadable)
+    }
+
+    /// Makes a unary call with wire types.
+    pub(crate) async fn call<Q: Call>(&self, request: Request<Q>) -> Result<Q::Answer, Status> {
+        let answer = self.exchange(Q::PATH, request.map(|request| request.encode_to_vec())).await?;
+        decoded(answer)
+    }
+
+    fn exchange(
+        &self,
+        path: &'static str,
+        mut request: Request<Vec<u8>>,
+    ) -> BoxFuture<'static, Result<Bytes, Status>> {
+        let (mut grpc, asides) = (Grpc::new(self.channel.clone()), self.asides.clone());
+        if asides.is_some() {
+            request.metadata_mut().insert(TAKES_OLD, MetadataValue::from_static("1"));
+        }
+        Box::pin(async move {
+            let again = Request::from_parts(
+                request.metadata().clone(),
+                tonic::Extensions::default(),
+                request.get_ref().clone(),
+            );
+            let answer = match unary(&mut grpc, path, request).await {
+                Err(status) if was_not_sent(&status) => unary(&mut grpc, path, again).await?,
+                answer => answer?,
+            };
+            for (header, noted) in asides.iter().flat_map(|noted| noted.by_header()) {
+                if answer.metadata().contains_key(header) {
+                    noted.store(true, Ordering::Relaxed);
+                }
+            }
+            Ok(answer.into_inner())
+        })
+    }
+
+    /// Opens a server stream.
+    pub(crate) async fn follow<Q: Watch, A: OnWire<Q::Answer>>(
+        &self,
+        request: Q,
+    ) -> Result<Following<A>, AppError> {
+        self.follow_as(Request::new(request)).await
+    }
+
+    /// Like [`Client::follow`], for a server that forwards a request on behalf of its caller.
+    pub(crate) async fn follow_for<Q: Watch, A: OnWire<Q::Answer>>(
+        &self,
+        request: Q,
+        by: &Caller,
+    ) -> Result<Following<A>, AppError> {
+        self.follow_as(on_behalf(Request::new(request), by)).await
+    }
+
+    async fn follow_as<Q: Watch, A: OnWire<Q::Answer>>(
+        &self,
+        request: Request<Q>,
+    ) -> Result<Following<A>, AppError> {
+        let answers = self.open(Q::PATH, request.map(|request| request.encode_to_vec())).await?;
+        Ok(Following { answers, read: |answer| A::from_wire(decoded(answer)?).map_err(unreadable) })
+    }
+
+    async fn open(
+        &self,
+        path: &'static str,
+        request: Request<Vec<u8>>,
+    ) -> Result<Streaming<Bytes>, AppError> {
+        let channel = match &self.place {
+            Some(place) => place.for_long().await?,
+            None => self.channel.clone(),
+        };
+        let mut grpc = Grpc::new(channel);
+        grpc.ready().await.map_err(|error| Status::unknown(format!("not ready: {error}")))?;
+        Ok(grpc.server_streaming(request, PathAndQuery::from_static(path), BytesCodec).await?.into_inner())
+    }
+}
+
+fn decoded<M: prost::Message + Default>(answer: Bytes) -> Result<M, Status> {
+    M::decode(answer).map_err(|error| Status::internal(error.to_string()))
+}
+
+/// The error for a response that this version cannot decode.
+#[expect(clippy::needless_pass_by_value, reason = "made for map_err")]
+fn unreadable(error: Malformed) -> AppError {
+    AppError::Failed(format!("the node's answer cannot be read ({error}): it may run another version"))
+}
+
+/// A stream of responses.
+pub struct Following<A> {
+    answers: Streaming<Bytes>,
+    read: fn(Bytes) -> Result<A, AppError>,
+}
+
+impl<A> Following<A> {
+    /// The next response of an endless stream.
+    ///
+    /// # Errors
+    /// When the stream ends or the node reports an error.
+    pub async fn next(&mut self) -> Result<A, AppError> {
+        let ended = || AppError::Unreachable("the node ended the connection".to_owned());
+        self.more().await?.ok_or_else(ended)
+    }
+
+    /// The next response of a finite stream; `None` at its end.
+    ///
+    /// # Errors
+    /// When the node reports an error or becomes unreachable.
+    pub async fn more(&mut self) -> Result<Option<A>, AppError> {
+        self.answers.message().await?.map(self.read).transpose()
+    }
+
+    /// Converts to a [`Stream`] that ends after the first error.
+    pub(crate) fn into_stream(self) -> impl Stream<Item = Result<A, AppError>> {
+        stream::unfold(Some(self), |answers| async move {
+            let mut answers = answers?;
+            match answers.more().await {
+                Ok(answer) => Some((Ok(answer?), Some(answers))),
+                Err(error) => Some((Err(error), None)),
+            }
+        })
+    }
+}

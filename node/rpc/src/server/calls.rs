@@ -1,0 +1,366 @@
+//! Serves and makes gRPC calls. [`calls!`] takes one entry per method: its name, request fields, response and
+//! service-layer call. It generates the node's handler and the [`Client`](crate::client::Client) method of
+//! the same name.
+//!
+//! Internally a method maps bytes to bytes, so tonic and HTTP are compiled once instead of once per method.
+
+use std::{
+    collections::BTreeMap,
+    convert::Infallible,
+    future::{pending, ready},
+    sync::Arc,
+    task::{Context, Poll},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use futures::{
+    StreamExt as _,
+    future::BoxFuture,
+    stream::{self, BoxStream},
+};
+use prost::Message as _;
+use tasuki_app::{App, AppError, Caller, Role, old::answered, wall_now};
+use tasuki_core::ids::{Fingerprint, Lineage};
+use tasuki_identity::key_of;
+use tasuki_proto::{Call, Watch, codec::BytesCodec};
+use tokio::time::sleep;
+use tonic::{
+    Request, Response, Status,
+    body::Body,
+    codegen::{Body as HttpBody, StdError, http},
+    metadata::{MetadataMap, MetadataValue},
+    server::Grpc,
+    transport::server::UdsConnectInfo,
+};
+use tower::{Service, service_fn};
+
+use super::{
+    caller::Gate,
+    convert::{Malformed, OnWire},
+};
+
+/// Declares a service's calls: `fn name(request fields) -> Response = Request, |app, by| handler;`.
+macro_rules! calls {
+    ($(
+        $(#[$about:meta])*
+        fn $name:ident($($field:ident: $type:ty),*) -> $answer:ty = $request:ident, |$app:ident, $by:ident| $act:expr;
+    )*) => {
+        /// Registers the handlers.
+        pub(super) fn serve(served: &mut $crate::server::calls::Served) {
+            $(served.answer(stringify!($name), |$app, $by, request: tasuki_proto::v1::$request| async move {
+                let tasuki_proto::v1::$request { $($field),* } = request;
+                $(let $field: $type = $crate::server::calls::asked($field)?;)*
+                let answer: Result<$answer, tasuki_app::AppError> = $act;
+                answer
+            });)*
+        }
+
+        impl $crate::client::Client {$(
+            $(#[$about])*
+            ///
+            /// # Errors
+            /// If the node returns an error or is unreachable.
+            pub async fn $name(&self, $($field: $type),*) -> Result<$answer, tasuki_app::AppError> {
+                self.ask(tasuki_proto::v1::$request {
+                    $($field: $crate::server::convert::OnWire::into_wire($field)),*
+                }).await
+            }
+        )*}
+    };
+}
+
+/// Converts a request field.
+pub(super) fn asked<T: OnWire<M>, M>(field: M) -> Result<T, AppError> {
+    T::from_wire(field).map_err(not_understood)
+}
+
+/// The error for a malformed request.
+#[expect(clippy::needless_pass_by_value, reason = "made for map_err")]
+pub(super) fn not_understood(error: Malformed) -> AppError {
+    AppError::Invalid(error.to_string())
+}
+
+/// The authentication result, the connection's details and the encoded request.
+type Asked = (Result<Caller, AppError>, Peer, Bytes);
+
+/// What the transport knows of a caller.
+#[derive(Clone)]
+struct Peer {
+    /// The key of its certificate.
+    key: Option<Fingerprint>,
+    /// Its pid, on a local socket, if it is visible in this node's pid namespace.
+    pid: Option<i32>,
+}
+
+type Answer = BoxFuture<'static, Result<Vec<u8>, Status>>;
+type Answers = BoxStream<'static, Result<Vec<u8>, Status>>;
+/// A response stream that lasts until the client disconnects or an error occurs.
+type Held<A> = BoxStream<'static, Result<A, AppError>>;
+
+#[derive(Clone)]
+enum Method {
+    /// Needs no authentication.
+    Open(Arc<dyn Fn(App, Asked) -> Answer + Send + Sync>),
+    One(Arc<dyn Fn(App, Asked) -> Answer + Send + Sync>),
+    Many(Arc<dyn Fn(App, Asked) -> Result<Answers, Status> + Send + Sync>),
+}
+
+/// Every method by its gRPC path, with its Rust name.
+type Methods = BTreeMap<&'static str, (&'static str, Method)>;
+
+/// The table of handlers.
+#[derive(Default)]
+pub(super) struct Served {
+    methods: Methods,
+}
+
+impl Served {
+    /// Serves a unary method.
+    pub(super) fn answer<Q, A, F>(&mut self, name: &'static str, act: fn(App, Caller, Q) -> F)
+    where
+        Q: Call,
+        A: OnWire<Q::Answer>,
+        F: Future<Output = Result<A, AppError>> + Send + 'static,
+    {
+        let one = move |app, (by, _, request): Asked| -> Answer {
+            let acting = by.map_err(Status::from).and_then(|by| Ok(act(app, by, read(request)?)));
+            Box::pin(async move { Ok(acting?.await?.into_wire().encode_to_vec()) })
+        };
+        self.methods.insert(Q::PATH, (name, Method::One(Arc::new(one))));
+    }
+
+    /// Like [`Served::answer`], for a method that needs the key of the caller's certificate.
+    pub(super) fn answer_by_key<Q, A>(
+        &mut self,
+        name: &'static str,
+        act: fn(App, &Caller, Option<Fingerprint>, Q) -> Result<A, AppError>,
+    ) where
+        Q: Call,
+        A: OnWire<Q::Answer> + 'static,
+    {
+        let one = move |app, (by, Peer { key, .. }, request): Asked| -> Answer {
+            let answer = by.map_err(Status::from).and_then(|by| Ok(act(app, &by, key, read(request)?)?));
+            Box::pin(ready(answer.map(|answer| answer.into_wire().encode_to_vec())))
+        };
+        self.methods.insert(Q::PATH, (name, Method::One(Arc::new(one))));
+    }
+
+    /// As [`Served::answer`], for a method that needs the pid of a local caller.
+    pub(super) fn answer_by_pid<Q, A, F>(
+        &mut self,
+        name: &'static str,
+        act: fn(App, Caller, Option<i32>, Q) -> F,
+    ) where
+        Q: Call,
+        A: OnWire<Q::Answer>,
+        F: Future<Output = Result<A, AppError>> + Send + 'static,
+    {
+        let one = move |app, (by, Peer { pid, .. }, request): Asked| -> Answer {
+            let acting = by.map_err(Status::from).and_then(|by| Ok(act(app, by, pid, read(request)?)));
+            Box::pin(async move { Ok(acting?.await?.into_wire().encode_to_vec()) })
+        };
+        self.methods.insert(Q::PATH, (name, Method::One(Arc::new(one))));
+    }
+
+    /// Serves a method that needs no authentication.
+    pub(super) fn answer_anybody<Q, A, F>(&mut self, name: &'static str, act: fn(App, Q) -> F)
+    where
+        Q: Call,
+        A: OnWire<Q::Answer>,
+        F: Future<Output = Result<A, AppError>> + Send + 'static,
+    {
+        let open = move |app, (_, _, request): Asked| -> Answer {
+            let acting = read(request).map(|request| act(app, request));
+            Box::pin(async move { Ok(acting?.await?.into_wire().encode_to_vec()) })
+        };
+        self.methods.insert(Q::PATH, (name, Method::Open(Arc::new(open))));
+    }
+
+    /// Serves a server-streaming method.
+    pub(super) fn follow<Q, A>(
+        &mut self,
+        name: &'static str,
+        act: fn(App, Caller, Q) -> Result<BoxStream<'static, A>, AppError>,
+    ) where
+        Q: Watch,
+        A: OnWire<Q::Answer> + 'static,
+    {
+        let many = move |app, (by, _, request): Asked| -> Result<Answers, Status> {
+            let answers = act(app, by?, read(request)?)?;
+            Ok(answers.map(|answer| Ok(answer.into_wire().encode_to_vec())).boxed())
+        };
+        self.methods.insert(Q::PATH, (name, Method::Many(Arc::new(many))));
+    }
+
+    /// Like [`Served::follow`], for a stream that holds a claim and may end with an error. The handler is
+    /// told whether the caller is local.
+    pub(super) fn hold<Q, A>(
+        &mut self,
+        name: &'static str,
+        act: fn(App, Caller, bool, Q) -> Result<Held<A>, AppError>,
+    ) where
+        Q: Watch,
+        A: OnWire<Q::Answer> + 'static,
+    {
+        let many = move |app, (by, Peer { key, .. }, request): Asked| -> Result<Answers, Status> {
+            // Only the local socket asks for no certificate.
+            let answers = act(app, by?, key.is_none(), read(request)?)?;
+            let sent = |answer: Result<A, AppError>| Ok(answer?.into_wire().encode_to_vec());
+            Ok(answers.map(sent).boxed())
+        };
+        self.methods.insert(Q::PATH, (name, Method::Many(Arc::new(many))));
+    }
+
+    /// The services that these methods belong to: `tasuki.v1.Group`, for example.
+    pub(super) fn services(&self) -> Vec<&'static str> {
+        let mut services: Vec<_> = self.methods.keys().filter_map(|path| path.split('/').nth(1)).collect();
+        services.dedup();
+        services
+    }
+
+    /// Every method, as `Group/Start`, with its Rust name.
+    pub(super) fn names(&self) -> Vec<(&'static str, &'static str)> {
+        let short = |path: &'static str| path.trim_start_matches("/tasuki.v1.");
+        self.methods.iter().map(|(path, (name, _))| (short(path), *name)).collect()
+    }
+
+    /// Builds the tower service.
+    pub(super) fn on(self, app: App, lineage: Lineage) -> Face {
+        Face { app, gate: Gate::new(lineage), methods: Arc::new(self.methods) }
+    }
+}
+
+/// A request header: without quorum, answer from the local, possibly stale state.
+pub const TAKES_OLD: &str = "tasuki-takes-old";
+/// A response header: no quorum confirmed this response.
+pub const MAY_BE_OLD: &str = "tasuki-may-be-old";
+/// A response header: the caller should renew its certificate now.
+pub const RENEW: &str = "tasuki-renew";
+
+fn has<T>(request: &Request<T>, header: &str) -> bool {
+    request.metadata().contains_key(header)
+}
+
+/// Whether the caller's certificate is due for renewal.
+fn renew<T>(head: &Request<T>, app: &App) -> bool {
+    key_of(head.extensions()).is_some_and(|key| app.applied().wants_renewal(&key, wall_now()))
+}
+
+/// How often the caller of an open stream is authorised again.
+const MAY_STILL: Duration = Duration::from_secs(5);
+
+/// Resolves when the certificate of a stream's caller has expired or was revoked.
+async fn until_refused(gate: Gate, head: Arc<Request<()>>, path: String, app: App) -> Status {
+    if key_of(head.extensions()).is_none() {
+        return pending().await;
+    }
+    loop {
+        sleep(MAY_STILL).await;
+        if let Err(refused) = gate.caller(&head, &path, &app).and_then(|by| by.must_be(Role::Viewer)) {
+            return refused.into();
+        }
+    }
+}
+
+/// Forwards a stream until it ends or `refused` resolves.
+fn unless(answers: Answers, refused: BoxFuture<'static, Status>) -> Answers {
+    let next = |going: Option<(Answers, BoxFuture<'static, Status>)>| async move {
+        let (mut answers, mut refused) = going?;
+        tokio::select! {
+            answer = answers.next() => Some((answer?, Some((answers, refused)))),
+            why = &mut refused => Some((Err(why), None)),
+        }
+    };
+    stream::unfold(Some((answers, refused)), next).boxed()
+}
+
+/// The size limit for unauthenticated requests, in bytes. A join request is much smaller.
+pub(super) const STRANGERS_MESSAGE: usize = 16 << 10;
+
+/// Decodes a request, with the status that tonic would return.
+fn read<Q: prost::Message + Default>(request: Bytes) -> Result<Q, Status> {
+    Q::decode(request).map_err(|error| Status::internal(error.to_string()))
+}
+
+/// All services of a node.
+#[derive(Clone)]
+pub(super) struct Face {
+    app: App,
+    gate: Gate,
+    methods: Arc<Methods>,
+}
+
+impl Face {
+    async fn serve(self, request: http::Request<Body>) -> http::Response<Body> {
+        let Self { app, gate, methods } = self;
+        let Some((_, method)) = methods.get(request.uri().path()).cloned() else {
+            return Status::unimplemented("").into_http();
+        };
+        let head = MetadataMap::from_headers(request.headers().clone());
+        let head = Request::from_parts(head, request.extensions().clone(), ());
+        let by = gate.caller(&head, request.uri().path(), &app);
+        let may_ask = by.as_ref().map_err(Clone::clone).and_then(|by| by.must_be(Role::Viewer));
+        let mut grpc = Grpc::new(BytesCodec);
+        // Authorises the caller before reading the request body.
+        match (may_ask, &method) {
+            (Ok(()), _) => {}
+            (Err(_), Method::Open(_)) => grpc = grpc.max_decoding_message_size(STRANGERS_MESSAGE),
+            (Err(refused), _) => return Status::from(refused).into_http(),
+        }
+        let head = Arc::new(head);
+        let local = head.extensions().get::<UdsConnectInfo>().and_then(|local| local.peer_cred);
+        let pid = local.and_then(|caller| caller.pid()).filter(|pid| *pid > 0);
+        let peer = Peer { key: key_of(head.extensions()), pid };
+        let asked = move |request: Request<Bytes>| (by.clone(), peer.clone(), request.into_inner());
+        match method {
+            Method::One(act) | Method::Open(act) => {
+                let one = service_fn(move |request| {
+                    let takes_old = has(&request, TAKES_OLD);
+                    let renew = renew(&head, &app);
+                    let answer = act(app.clone(), asked(request));
+                    async move {
+                        let (answer, old) = answered(takes_old, answer).await;
+                        let mut response = Response::new(answer?);
+                        if old {
+                            response.metadata_mut().insert(MAY_BE_OLD, MetadataValue::from_static("1"));
+                        }
+                        if renew {
+                            response.metadata_mut().insert(RENEW, MetadataValue::from_static("1"));
+                        }
+                        Ok(response)
+                    }
+                });
+                grpc.unary(one, request).await
+            }
+            Method::Many(act) => {
+                let path = request.uri().path().to_owned();
+                let many = service_fn(move |request| {
+                    let answers = act(app.clone(), asked(request));
+                    let refused = until_refused(gate.clone(), head.clone(), path.clone(), app.clone());
+                    async move { answers.map(|answers| Response::new(unless(answers, Box::pin(refused)))) }
+                });
+                grpc.server_streaming(many, request).await
+            }
+        }
+    }
+}
+
+impl<B> Service<http::Request<B>> for Face
+where
+    B: HttpBody<Data = Bytes> + Send + 'static,
+    B::Error: Into<StdError>,
+{
+    type Response = http::Response<Body>;
+    type Error = Infallible;
+    type Future = BoxFuture<'static, Result<http::Response<Body>, Infallible>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: http::Request<B>) -> Self::Future {
+        let answering = self.clone().serve(request.map(Body::new));
+        Box::pin(async move { Ok(answering.await) })
+    }
+}

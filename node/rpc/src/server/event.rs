@@ -1,0 +1,34 @@
+//! `tasuki.v1.Event`: the live event stream.
+
+use futures::StreamExt as _;
+use tasuki_actors::handle::Event;
+use tasuki_app::AppError;
+use tasuki_core::ids::Revision;
+use tasuki_proto::v1::WatchEventsRequest;
+
+use super::calls::Served;
+use crate::client::{Client, Following};
+
+/// Registers the handlers.
+pub(super) fn serve(served: &mut Served) {
+    served.follow("event_watch", |app, by, request: WatchEventsRequest| {
+        Ok(app.event_watch(&by, request.object, request.from_revision.map(Revision))?.boxed())
+    });
+}
+
+impl Client {
+    /// Streams the events of one object or all, from now or after a revision.
+    ///
+    /// # Errors
+    /// If the node returns an error or is unreachable.
+    pub async fn event_watch(
+        &self,
+        object: String,
+        from: Option<Revision>,
+    ) -> Result<Following<Event>, AppError> {
+        let from_revision = from.map(|revision| revision.0);
+        self.follow(WatchEventsRequest { object, from_revision }).await
+    }
+}
+
+messages! { Event = EventRecord { server, object, kind, text, revision; at = at_ms, boot = boot_ns } }

@@ -1,0 +1,236 @@
+//! Calls the operator API of other servers, with this server's certificate.
+
+use std::{
+    net::{IpAddr, SocketAddr},
+    path::PathBuf,
+    time::Duration,
+};
+
+use async_trait::async_trait;
+use futures::{StreamExt as _, stream::BoxStream};
+use tasuki_app::{
+    AppError, Caller, Fleet,
+    clocks::{Seen, now_us},
+    collected::{Piece, Wanted},
+    mirrors::{CopyHere, Difference, Order, OrderDone},
+    ports::LocalCheck,
+    resources::log::{Asked, Printed},
+    votes::VoteView,
+};
+use tasuki_core::ids::{Revision, ServerName, VolumeName};
+use tasuki_identity::Identity;
+use tasuki_proto::{Call, v1 as wire};
+use tokio::time::timeout;
+use tonic::{Request, transport::Channel};
+
+use super::{convert::OnWire, mirror_admin::order_out};
+use crate::client::{Client, Following};
+
+/// The connection timeout for each address.
+const CONNECT_WITHIN: Duration = Duration::from_secs(1);
+/// The timeout for reading a server's voting files; a disk may be slow.
+const VOTES_WITHIN: Duration = Duration::from_secs(15);
+/// The timeout for a server's replica status, which needs no I/O.
+const MIRRORS_WITHIN: Duration = Duration::from_secs(3);
+/// The number of clock samples. The one with the smallest error wins.
+const CLOCK_LOOKS: u32 = 5;
+/// The timeout for one clock sample.
+const CLOCK_WITHIN: Duration = Duration::from_secs(3);
+/// The timeout for mapping differences to files, which reads the disk.
+const FILES_WITHIN: Duration = Duration::from_secs(90);
+/// Additional time per byte of a configuration: thousands of groups take a megabyte.
+const FOR_A_LETTER: Duration = Duration::from_micros(20);
+/// The timeout for all other calls.
+const ANSWER_WITHIN: Duration = Duration::from_secs(8);
+
+/// The other servers, over mutual TLS.
+pub struct PeerFleet {
+    identity: Identity,
+}
+
+impl PeerFleet {
+    /// Calls with this server's certificate.
+    #[must_use]
+    pub fn new(identity: Identity) -> Self {
+        Self { identity }
+    }
+}
+
+#[async_trait]
+impl Fleet for PeerFleet {
+    async fn check_there(
+        &self,
+        server: &ServerName,
+        addresses: &[IpAddr],
+        port: u16,
+        text: &str,
+        wait_for: Revision,
+    ) -> Result<LocalCheck, String> {
+        let request = wire::CheckHereRequest { text: text.to_owned(), wait_for: wait_for.0 };
+        let to_read = FOR_A_LETTER * u32::try_from(text.len()).unwrap_or(u32::MAX);
+        self.ask_any(server, addresses, port, request, ANSWER_WITHIN + to_read).await
+    }
+
+    async fn votes_there(
+        &self,
+        server: &ServerName,
+        addresses: &[IpAddr],
+        port: u16,
+        paths: &[PathBuf],
+    ) -> Result<Vec<VoteView>, String> {
+        let request = wire::CheckVotesHereRequest { paths: paths.to_vec().into_wire() };
+        self.ask_any(server, addresses, port, request, VOTES_WITHIN).await
+    }
+
+    async fn mirrors_there(
+        &self,
+        server: &ServerName,
+        addresses: &[IpAddr],
+        port: u16,
+    ) -> Result<Vec<CopyHere>, String> {
+        let client = self.reach(server, addresses, port).await?;
+        let asked = timeout(MIRRORS_WITHIN, client.call(Request::new(wire::MirrorHereRequest {}))).await;
+        let answer = asked.map_err(|_| format!("no answer within {MIRRORS_WITHIN:?}"))?;
+        Vec::from_wire(answer.map_err(|status| status.message().to_owned())?)
+            .map_err(|error| error.to_string())
+    }
+
+    async fn mirror_differences_there(
+        &self,
+        server: &ServerName,
+        addresses: &[IpAddr],
+        port: u16,
+        by: &Caller,
+        volume: &VolumeName,
+    ) -> Result<Vec<Difference>, AppError> {
+        let client = self.reach(server, addresses, port).await;
+        let client = client.map_err(|why| AppError::Unreachable(format!("{server}: {why}")))?;
+        let request = wire::MirrorDifferencesRequest { volume: volume.to_string(), here: true };
+        let answer = timeout(FILES_WITHIN, client.ask_for(request, by))
+            .await
+            .map_err(|_| AppError::Unreachable(format!("{server} did not answer within {FILES_WITHIN:?}")));
+        answer?
+    }
+
+    async fn printed_there(
+        &self,
+        server: &ServerName,
+        addresses: &[IpAddr],
+        port: u16,
+        by: &Caller,
+        asked: Asked,
+    ) -> Result<Printed, AppError> {
+        let client = self.reach(server, addresses, port).await;
+        let client = client.map_err(|why| AppError::Unreachable(format!("{server}: {why}")))?;
+        let request: wire::ResourceLogRequest = asked.into_wire();
+        let answer = timeout(ANSWER_WITHIN, client.ask_for(request, by)).await;
+        answer
+            .map_err(|_| AppError::Unreachable(format!("{server} did not answer within {ANSWER_WITHIN:?}")))?
+    }
+
+    async fn clock_there(
+        &self,
+        server: &ServerName,
+        addresses: &[IpAddr],
+        port: u16,
+    ) -> Result<Seen, String> {
+        let client = self.reach(server, addresses, port).await?;
+        let mut best: Option<Seen> = None;
+        for _ in 0..CLOCK_LOOKS {
+            let asked = now_us();
+            let there = timeout(CLOCK_WITHIN, client.clock_here()).await;
+            let there = there.map_err(|_| format!("no answer within {CLOCK_WITHIN:?}"))?;
+            let seen = Seen::of(there.map_err(|error| error.to_string())?, asked, now_us());
+            if best.as_ref().is_none_or(|best| seen.error_us < best.error_us) {
+                best = Some(seen);
+            }
+        }
+        best.ok_or_else(|| "no clock sample was taken".to_owned())
+    }
+
+    async fn logs_there(
+        &self,
+        server: &ServerName,
+        addresses: &[IpAddr],
+        port: u16,
+        by: &Caller,
+        wanted: Wanted,
+    ) -> Result<BoxStream<'static, Result<Piece, AppError>>, AppError> {
+        let client = self.reach(server, addresses, port).await;
+        let client = client.map_err(|why| AppError::Unreachable(format!("{server}: {why}")))?;
+        let pieces =
+            timeout(ANSWER_WITHIN, client.follow_for::<wire::CollectLogsRequest, _>(wanted.into_wire(), by))
+                .await;
+        let pieces: Following<Piece> = pieces.map_err(|_| {
+            AppError::Unreachable(format!("{server} did not answer within {ANSWER_WITHIN:?}"))
+        })??;
+        Ok(pieces.into_stream().boxed())
+    }
+
+    async fn mirror_order_there(
+        &self,
+        server: &ServerName,
+        addresses: &[IpAddr],
+        port: u16,
+        by: &Caller,
+        volume: &VolumeName,
+        order: &Order,
+    ) -> Result<OrderDone, AppError> {
+        let client = self.reach(server, addresses, port).await;
+        let client = client.map_err(|why| AppError::Unreachable(format!("{server}: {why}")))?;
+        let answer = timeout(ANSWER_WITHIN, client.ask_for(order_out(volume, order, true), by))
+            .await
+            .map_err(|_| AppError::Unclear(format!("{server} did not answer within {ANSWER_WITHIN:?}")));
+        answer?
+    }
+}
+
+impl PeerFleet {
+    /// Tries each address in turn until one answers.
+    async fn ask_any<Q: Call + Clone, A: OnWire<Q::Answer>>(
+        &self,
+        server: &ServerName,
+        addresses: &[IpAddr],
+        port: u16,
+        request: Q,
+        within: Duration,
+    ) -> Result<A, String> {
+        let mut last = "it has no address".to_owned();
+        for address in addresses {
+            let client = match self.reach(server, &[*address], port).await {
+                Ok(client) => client,
+                Err(why) => {
+                    last = why;
+                    continue;
+                }
+            };
+            let address = SocketAddr::new(*address, port);
+            match timeout(within, client.call(Request::new(request.clone()))).await {
+                Ok(Ok(answer)) => return A::from_wire(answer).map_err(|error| error.to_string()),
+                Ok(Err(status)) => last = format!("{address} answered: {}", status.message()),
+                Err(_) => last = format!("{address} did not answer within {within:?}"),
+            }
+        }
+        Err(last)
+    }
+
+    /// A connection at the first address that answers.
+    async fn reach(&self, server: &ServerName, addresses: &[IpAddr], port: u16) -> Result<Client, String> {
+        let mut last = "it has no address".to_owned();
+        for address in addresses {
+            let address = SocketAddr::new(*address, port);
+            match self.connect(server, address).await {
+                Ok(channel) => return Ok(Client::over(channel)),
+                Err(why) => last = format!("{address} cannot be reached ({why})"),
+            }
+        }
+        Err(last)
+    }
+
+    async fn connect(&self, server: &ServerName, address: SocketAddr) -> Result<Channel, String> {
+        let endpoint = self.identity.way_to(server, address, CONNECT_WITHIN);
+        let endpoint = endpoint.map_err(|error| error.to_string())?;
+        let connected = timeout(CONNECT_WITHIN * 2, endpoint.connect()).await;
+        connected.map_err(|_| "no answer".to_owned())?.map_err(|error| tasuki_system::printed::chain(&error))
+    }
+}

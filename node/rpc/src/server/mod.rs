@@ -1,0 +1,137 @@
+//! The gRPC front end, `tasuki.v1`. It only translates to and from the service layer. Each service has one
+//! file, with an entry for each call and message.
+
+// These come first, because the other modules use their macros.
+#[macro_use]
+pub mod convert;
+#[macro_use]
+pub(crate) mod calls;
+
+mod access;
+mod agent;
+mod alert;
+mod backup;
+pub mod caller;
+mod clock;
+mod cluster;
+mod config;
+pub mod convert_tie_break;
+mod crew;
+mod decision;
+mod event;
+mod fence;
+mod fleet;
+mod group;
+mod join;
+mod keys;
+pub mod local_roles;
+mod lock;
+mod log;
+mod membership;
+mod mirror_admin;
+mod monitor;
+mod plan;
+mod pool;
+mod profile;
+mod registry;
+mod resource;
+mod server;
+mod stack;
+pub mod tie_break;
+mod type_;
+mod vote;
+mod web;
+
+use tasuki_app::App;
+use tasuki_core::ids::Lineage;
+use tonic::service::Routes;
+use tonic_health::{ServingStatus, server::HealthReporter};
+
+use self::calls::{STRANGERS_MESSAGE, Served};
+pub use self::{caller::Gate, fleet::PeerFleet, local_roles::serve_users};
+
+/// The functions that register each service's handlers.
+const SERVICES: &[fn(&mut Served)] = &[
+    access::serve,
+    agent::serve,
+    alert::serve,
+    backup::serve,
+    backup::serve_pieces,
+    clock::serve,
+    cluster::serve,
+    config::serve,
+    crew::serve,
+    crew::serve_members,
+    decision::serve,
+    event::serve,
+    fence::serve,
+    group::serve,
+    join::serve,
+    keys::serve,
+    lock::serve,
+    lock::serve_holders,
+    log::serve,
+    membership::serve,
+    mirror_admin::serve,
+    mirror_admin::serve_orders,
+    monitor::serve,
+    plan::serve,
+    plan::serve_forecast,
+    pool::serve,
+    profile::serve,
+    registry::serve,
+    registry::serve_watch,
+    resource::serve,
+    server::serve,
+    stack::serve,
+    type_::serve,
+    vote::serve,
+    web::serve,
+    web::serve_links,
+];
+
+fn served() -> Served {
+    let mut served = Served::default();
+    for serve in SERVICES {
+        serve(&mut served);
+    }
+    served
+}
+
+/// Every call, as `Group/Start`, with the name of its method on [`App`] and
+/// [`Client`](crate::client::Client).
+#[must_use]
+pub fn calls() -> Vec<(&'static str, &'static str)> {
+    served().names()
+}
+
+/// Every service of `tasuki.v1` for operators, with health and reflection (v1 and v1alpha). The
+/// reporter says for each service whether it serves; they start as serving.
+///
+/// # Errors
+/// When the descriptors compiled into the program are damaged.
+pub async fn routes(
+    app: App,
+    lineage: Lineage,
+) -> Result<(Routes, HealthReporter), tonic_reflection::server::Error> {
+    let (reporter, health) = tonic_health::server::health_reporter();
+    // Health and reflection need no authentication.
+    let mut router = Routes::new(health.max_decoding_message_size(STRANGERS_MESSAGE))
+        .add_service(reflection()?.build_v1()?.max_decoding_message_size(STRANGERS_MESSAGE))
+        .add_service(reflection()?.build_v1alpha()?.max_decoding_message_size(STRANGERS_MESSAGE))
+        .into_axum_router();
+    let served = served();
+    let services = served.services();
+    let face = served.on(app, lineage);
+    for service in services {
+        router = router.route_service(&format!("/{service}/{{*method}}"), face.clone());
+        reporter.set_service_status(service, ServingStatus::Serving).await;
+    }
+    Ok((router.into(), reporter))
+}
+
+fn reflection() -> Result<tonic_reflection::server::Builder<'static>, tonic_reflection::server::Error> {
+    Ok(tonic_reflection::server::Builder::configure()
+        .register_encoded_file_descriptor_set(tasuki_proto::FILE_DESCRIPTOR_SET)
+        .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET))
+}

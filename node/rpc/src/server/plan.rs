@@ -1,0 +1,97 @@
+//! `tasuki.v1.Plan`: forecasts and explanations.
+
+use std::mem::take;
+
+use tasuki_app::{
+    AppError,
+    explain::Explanation,
+    plan::{MatrixRow, Plan, PlanStep, Supposed},
+};
+use tasuki_core::{
+    ids::{GroupName, NetworkName, ServerName},
+    placement::forecast::Interruption,
+};
+use tasuki_proto::v1::ForecastRequest;
+
+use super::{
+    calls::{Served, asked},
+    convert::{Malformed, OnWire},
+};
+use crate::client::Client;
+
+calls! {
+    /// The effect of losing each server, link and network.
+    fn plan_matrix() -> Vec<MatrixRow> = MatrixRequest, |app, by| app.plan_matrix(&by).await;
+    /// A JSON snapshot of the cluster, for offline forecasts.
+    fn plan_picture() -> String = PictureRequest, |app, by| {
+        let picture = app.plan_picture(&by).await?;
+        serde_json::to_string(&picture)
+            .map_err(|error| AppError::Failed(format!("cannot encode the state as JSON: {error}")))
+    };
+    /// Explains the placement of everything with this name.
+    fn explain_named(name: String) -> Vec<Explanation> = ExplainRequest, |app, by| app.explain_named(&by, &name);
+}
+
+/// The forecast, whose configuration stays text until the service layer checks it.
+pub(super) fn serve_forecast(served: &mut Served) {
+    served.answer("plan_forecast", |app, by, mut request: ForecastRequest| async move {
+        let (config, file) = (take(&mut request.config), take(&mut request.file));
+        app.plan_forecast_with(&by, asked(request)?, &config, &file).await
+    });
+}
+
+impl Client {
+    /// Runs a forecast. `file` names the configuration in error messages.
+    ///
+    /// # Errors
+    /// If the node returns an error or is unreachable.
+    pub async fn plan_forecast(&self, supposed: Supposed, file: String) -> Result<Plan, AppError> {
+        self.ask(ForecastRequest { file, ..supposed.into_wire() }).await
+    }
+}
+
+impl OnWire<ForecastRequest> for Supposed {
+    fn into_wire(self) -> ForecastRequest {
+        ForecastRequest {
+            config: self.config.as_ref().map(tasuki_config::to_toml).unwrap_or_default(),
+            file: String::new(),
+            server_down: self.server_down.into_wire(),
+            server_up: self.server_up.into_wire(),
+            standby: self.standby.into_wire(),
+            resume: self.resumed.into_wire(),
+            cable_cut: self.cable_cut.into_wire(),
+            r#move: self.moved.into_wire(),
+            start: self.started.into_wire(),
+            stop: self.stopped.into_wire(),
+        }
+    }
+
+    fn from_wire(request: ForecastRequest) -> Result<Self, Malformed> {
+        Ok(Self {
+            config: None,
+            wishes: None,
+            server_down: OnWire::from_wire(request.server_down)?,
+            server_up: OnWire::from_wire(request.server_up)?,
+            standby: OnWire::from_wire(request.standby)?,
+            resumed: OnWire::from_wire(request.resume)?,
+            cable_cut: OnWire::from_wire(request.cable_cut)?,
+            moved: OnWire::from_wire(request.r#move)?,
+            started: OnWire::from_wire(request.start)?,
+            stopped: OnWire::from_wire(request.stop)?,
+        })
+    }
+}
+
+messages! {
+    Plan = ForecastResponse { steps, interruptions, down, settled, ending }
+    PlanStep = PlanStep { after_ms, kind, text, reason, group, server }
+    Interruption = Interruption { group, from, to, stop_ms, wait_ms, start_ms, unknown }
+    MatrixRow = MatrixRow { kind, loss, cut_off, interruptions, down, settled, ending }
+}
+wrapped! {
+    Vec<MatrixRow> = MatrixResponse { rows }
+    String = PictureResponse { picture_json }
+    Vec<Explanation> = ExplainResponse { units }
+    (ServerName, NetworkName) = Cable { server, network }
+    (GroupName, Option<ServerName>) = WantedPlace { group, server }
+}

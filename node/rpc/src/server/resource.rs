@@ -1,0 +1,70 @@
+//! `tasuki.v1.Resource`: configuration, status and control of resources.
+
+use tasuki_app::{
+    config::Push,
+    edits::NewObject,
+    resources::{
+        Acted,
+        log::{Asked, Printed, PrintedLine},
+        view::{Failure, InstanceState, InstanceView, ResourceView},
+    },
+};
+use tasuki_core::{
+    ids::{ResourceName, ServerName},
+    time::WallTime,
+};
+
+calls! {
+    /// Adds a resource to the configuration; `text` has more of its keys, as in the file.
+    fn resource_add(name: String, r#type: String, attributes: Vec<(String, String)>, text: String, dry_run: bool)
+        -> Push = AddResourceRequest,
+        |app, by| app.resource_add(&by, NewObject { name, attributes, text }, &r#type, dry_run).await;
+    /// Changes attributes of a resource.
+    fn resource_modify(name: ResourceName, attributes: Vec<(String, String)>, dry_run: bool) -> Push
+        = ModifyResourceRequest, |app, by| app.resource_modify(&by, &name, attributes, dry_run).await;
+    /// Removes a resource from the configuration.
+    fn resource_delete(name: ResourceName, dry_run: bool) -> Push = DeleteResourceRequest,
+        |app, by| app.resource_delete(&by, &name, dry_run).await;
+    /// Enables a resource.
+    fn resource_enable(name: ResourceName) -> Push = EnableResourceRequest,
+        |app, by| app.resource_enable(&by, &name, true).await;
+    /// Prevents a resource from being started.
+    fn resource_disable(name: ResourceName) -> Push = DisableResourceRequest,
+        |app, by| app.resource_enable(&by, &name, false).await;
+    /// Starts instances of a resource.
+    fn resource_start(name: ResourceName, on: Option<ServerName>) -> Vec<Acted> = StartResourceRequest,
+        |app, by| app.resource_start(&by, &name, on.as_ref()).await;
+    /// Stops instances of a resource.
+    fn resource_stop(name: ResourceName, on: Option<ServerName>, force: bool) -> Vec<Acted> = StopResourceRequest,
+        |app, by| app.resource_stop(&by, &name, on.as_ref(), force).await;
+    /// Relocates an instance of a resource.
+    fn resource_relocate(name: ResourceName, from: Option<ServerName>, to: Option<ServerName>, force: bool)
+        -> Vec<Acted> = RelocateResourceRequest,
+        |app, by| app.resource_relocate(&by, &name, from.as_ref(), to.as_ref(), force).await;
+    /// One resource with its instances, or all.
+    fn resource_status(name: Option<ResourceName>) -> Vec<ResourceView> = ResourceStatusRequest,
+        |app, by| app.resource_status(&by, name.as_ref());
+    /// The last lines that a resource's programs printed.
+    fn resource_log(name: ResourceName, server: Option<ServerName>, lines: Option<usize>, since_ms: WallTime, here: bool)
+        -> Printed = ResourceLogRequest,
+        |app, by| app.resource_log(&by, Asked { name, server, lines, since: since_ms, here }).await;
+}
+
+messages! {
+    ResourceView = ResourceInfo { name, local, enabled, group, instances; type_name = r#type }
+    InstanceView = ResourceInstance {
+        unit, number, server, state, details, last_server, creation_seed, current_rcount, failure_count,
+        failure_history, incarnation; target = wanted_online, last_restart = last_restart_ms
+    }
+    Failure = InstanceFailure { server; at = at_ms }
+    Asked = ResourceLogRequest { name, server, lines, here; since = since_ms }
+    Printed = ResourceLogResponse { lines, notes }
+    PrintedLine = PrintedLine { server, unit, text; at = at_ms }
+    Acted = ActedInstance { unit, revision, from, waits_for }
+}
+wrapped! {
+    Vec<ResourceView> = ResourceStatusResponse { resources }
+    Vec<Acted> = ResourceActedResponse { instances }
+    (String, String) = Attribute { key, value }
+}
+words! { InstanceState = InstanceState { Online, Offline, Intermediate, Unknown } }

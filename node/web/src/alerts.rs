@@ -1,0 +1,95 @@
+//! `/alerts`: the alerts of all servers. The filter is in the URL, so that a link to it can be shared.
+
+use maud::{Markup, html};
+use tasuki_app::{AppError, alerts::AlertFilter, wall_now};
+use tasuki_core::registry::alerts::{Alert, Severity};
+use tasuki_render::spans::since;
+
+use super::{
+    page::{Look, Page, Part, Seen, at},
+    requests::Fields,
+};
+
+const SHOWN: usize = 200;
+
+pub fn page(seen: &Seen<'_>, fields: &Fields) -> Result<Page, AppError> {
+    let field = |name: &str| fields.get(name).map_or("", |value| value.trim());
+    let time = |name: &str| match field(name) {
+        "" => Ok(None),
+        // Browsers write a time with a T.
+        when => since(when).map(|when| Some(when.begins(wall_now()))).map_err(AppError::Invalid),
+    };
+    let level = field("level");
+    let filter = AlertFilter {
+        since: time("since")?,
+        until: time("until")?,
+        level: Severity::ALL.into_iter().find(|known| known.word() == level),
+        about: field("about").to_owned(),
+        text: field("text").to_owned(),
+        unseen: fields.contains_key("unseen"),
+    };
+    let alerts = seen.app.alert_list(seen.by, Some(filter), Some(SHOWN))?;
+    let search = html! {
+        form.search method="get" action="/alerts" {
+            label { "About" input name="about" value=(field("about")) placeholder="a server or group"; }
+            label { "Level" select name="level" {
+                option value="" { "all" }
+                @for known in [Severity::Warning, Severity::Error] {
+                    option value=(known) selected[known.word() == level] { (known) @if known == Severity::Warning { " or worse" } }
+                }
+            } }
+            label { "Since" input name="since" value=(field("since")) placeholder="12h, or 2026-11-22 23:00"; }
+            label { "Until" input name="until" value=(field("until")) placeholder="2026-11-23 01:00 (UTC)"; }
+            label { "Contains" input name="text" value=(field("text")) placeholder="text or code"; }
+            label { input type="checkbox" name="unseen" value="yes" checked[fields.contains_key("unseen")]; " Unacknowledged" }
+            button { "Show" }
+            a href="/alerts" { "All" }
+        }
+    };
+    let parts = vec![
+        Part { id: "search", content: search },
+        Part { id: "alerts", content: table(&alerts, seen.may_act()) },
+    ];
+    Ok(Page::new("Alerts", parts))
+}
+
+fn table(alerts: &[Alert], may_act: bool) -> Markup {
+    let unseen: Vec<String> =
+        alerts.iter().filter(|one| one.id > 0 && one.seen.is_none()).map(|one| one.id.to_string()).collect();
+    html! {
+        @if alerts.is_empty() { p { "No alerts." } }
+        @else {
+            @if may_act && !unseen.is_empty() {
+                form method="post" action="/seen" {
+                    input type="hidden" name="ids" value=(unseen.join(" "));
+                    button { "Acknowledge these alerts" }
+                }
+            }
+            table.cards {
+                thead { tr {
+                    @for word in ["Time", "Level", "Server", "Message", "Code", "Acknowledged by"] { th scope="col" { (word) } }
+                } }
+                tbody { @for alert in alerts.iter().rev() {
+                    tr {
+                        td data-label="Time" { a href={ "/events?until=" (alert.at) } { (at(alert.at)) } }
+                        td data-label="Level" { (level(alert)) }
+                        td data-label="Server" { (alert.server) }
+                        td data-label="Message" { (alert.text) }
+                        td data-label="Code" { (alert.code) }
+                        td data-label="Acknowledged by" { @if let Some(seen) = &alert.seen { (seen.by) } }
+                    }
+                } }
+            }
+        }
+    }
+}
+
+fn level(alert: &Alert) -> Markup {
+    let look = match alert.severity {
+        _ if alert.over => return Look::Good.says("resolved"),
+        Severity::Info => Look::Off,
+        Severity::Warning => Look::Caution,
+        Severity::Error => Look::Bad,
+    };
+    look.says(alert.severity)
+}

@@ -1,0 +1,202 @@
+//! Form fields and validation for the parameters of OCF agents, from their metadata. An agent that is not
+//! installed on this machine gets a single field for all parameters.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{Arc, Mutex, PoisonError},
+    time::{Duration, Instant},
+};
+
+use tasuki_app::{
+    ocf_parameters::{against, installed, not_there},
+    types::AttributeView,
+};
+use tasuki_config::form::{Choice, Field, Input, Part, Place, Shelf, Written};
+use tasuki_core::{
+    ids::TypeName,
+    types::{OcfAgent, PARAMETER},
+};
+
+use super::notes::Note;
+
+/// How long metadata is cached: every pause in typing requests the page again.
+const KEPT: Duration = Duration::from_secs(60);
+/// The most cached types; the cache is cleared when it is full.
+const MOST: usize = 200;
+
+/// An agent's parameters, or why they could not be read.
+type Said = Result<Arc<[AttributeView]>, String>;
+
+static LAST: Mutex<BTreeMap<String, (Instant, Said)>> = Mutex::new(BTreeMap::new());
+
+/// The metadata of the agents that a configuration uses.
+#[derive(Default)]
+pub struct Agents(BTreeMap<String, Said>);
+
+fn resources(written: &Written<'_>) -> Vec<Place> {
+    [written.places(Part::Member), written.places(Part::Resource)].concat()
+}
+
+fn types(text: &str) -> BTreeSet<String> {
+    let written = Written::read(text);
+    let types = written.iter().flat_map(|written| {
+        resources(written).into_iter().map(|place| written.text_of(place, "type")).collect::<Vec<_>>()
+    });
+    types.filter(|name| OcfAgent::of(name).is_some()).collect()
+}
+
+impl Agents {
+    /// Queries the agents that `text` uses, unless their metadata is cached.
+    pub async fn of<F>(text: &str, ask: impl Fn(TypeName) -> F) -> Self
+    where
+        F: Future<Output = Result<Vec<AttributeView>, String>>,
+    {
+        let last = || LAST.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = BTreeMap::new();
+        for name in types(text) {
+            let known = last().get(&name).filter(|(at, _)| at.elapsed() < KEPT).map(|(_, said)| said.clone());
+            let said = match known {
+                Some(said) => said,
+                None => {
+                    let said = ask(TypeName::new(name.clone())).await.map(Arc::from);
+                    let mut last = last();
+                    if last.len() >= MOST {
+                        last.clear();
+                    }
+                    last.insert(name.clone(), (Instant::now(), said.clone()));
+                    said
+                }
+            };
+            all.insert(name, said);
+        }
+        Self(all)
+    }
+
+    fn said(&self, written: &Written<'_>, place: Place) -> Option<&Said> {
+        matches!(place.part, Part::Member | Part::Resource)
+            .then(|| self.0.get(&written.text_of(place, "type")))
+            .flatten()
+    }
+
+    /// The fields of a section, with one for each parameter.
+    pub fn fields(&self, written: &Written<'_>, place: Place) -> Vec<Field> {
+        let mut fields = written.fields(place);
+        if let Some(Field { input: Input::Proposed(types), .. }) =
+            fields.iter_mut().find(|field| field.key == "type")
+            && written.text_of(place, "type").starts_with("ocf:")
+        {
+            let choice = |word| Choice { word, about: String::new() };
+            types.extend(installed().into_iter().map(choice));
+        }
+        let at = fields.iter().position(|field| field.key == "parameters");
+        let (Some(Ok(said)), Some(at)) = (self.said(written, place), at) else { return fields };
+        let own = said.iter().map(|one| {
+            let needed = one.required && one.default.is_none();
+            let kind = match one.kind.as_str() {
+                "boolean" => " (`true` or `false`)",
+                "integer" => " (a number)",
+                _ => "",
+            };
+            Field {
+                about: format!("{}{kind}", one.comment),
+                default: one.default.as_ref().map(|default| format!("`{default}`")).unwrap_or_default(),
+                needed,
+                shelf: if needed { Shelf::Front } else { Shelf::Told },
+                ..Field::told(one.name.trim_start_matches(PARAMETER))
+            }
+        });
+        let others = written.entries(place, "parameters").into_iter().map(|name| Field::told(&name));
+        let others = others.filter(|field| said.iter().all(|one| one.name != field.key));
+        let all: Vec<Field> = own.chain(others).collect();
+        fields.splice(at..=at, all);
+        fields
+    }
+
+    /// Validates the configured parameters against the agents' metadata.
+    pub fn notes(&self, written: &Written<'_>) -> Vec<Note> {
+        resources(written).into_iter().flat_map(|place| self.against(written, place)).collect()
+    }
+
+    fn against(&self, written: &Written<'_>, place: Place) -> Vec<Note> {
+        let note = |key: String, warning, text| Note {
+            about: Some((place, key)),
+            line: 0,
+            warning,
+            text,
+            code: "TSK-1080".to_owned(),
+        };
+        let said = match self.said(written, place) {
+            None => return Vec::new(),
+            Some(Err(why)) => return vec![note("type".to_owned(), true, why.clone())],
+            Some(Ok(said)) => said,
+        };
+        let names: Vec<&str> = said.iter().map(|one| one.name.trim_start_matches(PARAMETER)).collect();
+        let given = written.entries(place, "parameters");
+        let unknown = given.iter().filter(|name| !names.contains(&name.as_str()));
+        let unknown = unknown.map(|name| note(format!("{PARAMETER}{name}"), false, not_there(name, &names)));
+        let wrong = said.iter().zip(&names).filter_map(|(one, name)| {
+            let value = written.value(place, &Field::told(name));
+            let value = given.iter().any(|given| given == name).then_some(value.as_str());
+            let needed = one.required && one.default.is_none();
+            let text = against(name, &one.kind, needed, &one.comment, value)?;
+            Some(note(one.name.clone(), false, text))
+        });
+        unknown.chain(wrong).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    const TEXT: &str = "[[resource]]\nname = \"ip\"\ntype = \"ocf:test:Address\"\n\
+                        parameters = { size = \"much\", colour = \"red\" }\n";
+
+    fn parameter(name: &str, required: bool, kind: &str) -> AttributeView {
+        AttributeView {
+            name: format!("{PARAMETER}{name}"),
+            kind: kind.to_owned(),
+            default: None,
+            required,
+            min: None,
+            max: None,
+            from: "ocf:test:Address".into(),
+            comment: format!("the {name} <here>"),
+        }
+    }
+
+    #[tokio::test]
+    async fn each_parameter_has_its_field_and_its_mistakes() {
+        let ask =
+            |_| async { Ok(vec![parameter("ip", true, "string"), parameter("size", false, "integer")]) };
+        let agents = Agents::of(TEXT, ask).await;
+        let (written, place) = (Written::read(TEXT).unwrap(), Place::of(Part::Resource, 0));
+        let fields = agents.fields(&written, place);
+        let told: Vec<_> = fields.iter().filter(|field| field.key.starts_with(PARAMETER)).collect();
+        let keys: Vec<_> = told.iter().map(|field| (field.key.as_str(), field.needed)).collect();
+        assert_eq!(keys, [("parameters.ip", true), ("parameters.size", false), ("parameters.colour", false)]);
+        assert!(fields.iter().all(|field| field.key != "parameters") && told[0].about.contains("<here>"));
+        let notes = agents.notes(&written);
+        let said: Vec<_> =
+            notes.iter().map(|note| (note.about.as_ref().unwrap().1.as_str(), &*note.text)).collect();
+        assert_eq!(
+            said,
+            [
+                ("parameters.colour", "there is no parameter `colour`; it has ip, size"),
+                ("parameters.ip", "parameter `ip` is missing: the ip <here>"),
+                ("parameters.size", "parameter `size` is `much`; it has to be integer"),
+            ]
+        );
+    }
+
+    #[tokio::test]
+    async fn an_agent_that_is_not_here_has_one_field_for_all() {
+        let text = TEXT.replace("Address", "Nothing");
+        let agents = Agents::of(&text, |_| async { Err("there is no such agent".to_owned()) }).await;
+        let written = Written::read(&text).unwrap();
+        let fields = agents.fields(&written, Place::of(Part::Resource, 0));
+        assert!(fields.iter().any(|field| field.key == "parameters"));
+        assert!(agents.notes(&written)[0].warning);
+    }
+}

@@ -1,0 +1,341 @@
+//! Renders the builder page: the step list, the forms of the current step, and the file beside them.
+
+use std::path::Path;
+
+use maud::{Markup, html};
+use tasuki_config::{
+    Loaded,
+    form::{Field, Input, Part, Place, Shelf, Written},
+};
+
+use super::{
+    agents::Agents,
+    draft::{Draft, name},
+    field::{Shown, note, words},
+    notes::{self, Note},
+    scripts,
+    steps::{Step, noun},
+};
+use crate::page::Look;
+
+pub struct View<'a> {
+    pub draft: &'a Draft,
+    pub notes: Vec<Note>,
+    /// The parsed configuration, if it has no errors.
+    pub loaded: Option<&'a Loaded>,
+    /// The form's action URL.
+    pub to: &'a str,
+    /// The file's directory, if any. Scripts in it can be edited too.
+    pub folder: Option<&'a Path>,
+    pub agents: &'a Agents,
+    /// The result of the last action.
+    pub said: Markup,
+    /// The content of the last step.
+    pub finish: Markup,
+}
+
+impl View<'_> {
+    pub fn markup(&self) -> Markup {
+        let draft = self.draft;
+        let written = Written::read(&draft.text);
+        html! {
+            link rel="stylesheet" href="/build.css";
+            script src="/build.js" defer {}
+            // The anchor scrolls to the open section.
+            form #build method="post" action={ (self.to) "#here" } autocomplete="off" data-torn[written.is_none()] {
+                // The default button, for Enter in a field.
+                button hidden name="go" value="stay" { "Update" }
+                input type="hidden" name="step" value=(draft.step.word());
+                input type="hidden" name="seen" value=(draft.seen);
+                @if let Some(open) = draft.open { input type="hidden" name="open" value=(open); }
+                @for (name, value) in &draft.waiting { input type="hidden" name=(name) value=(value); }
+                (self.steps())
+                #here { (self.said) }
+                div.both {
+                    div.forms {
+                        h2 { (draft.step.title()) }
+                        @if !draft.step.about().is_empty() { p { (words(draft.step.about())) } }
+                        @match &written {
+                            None => p.changed role="alert" {
+                                (Look::Bad.says("The file is not valid TOML, so the form is unavailable."))
+                                " Correct the marked line; your input is kept."
+                            },
+                            Some(written) => {
+                                @if draft.step == Step::Finish { (self.finish) }
+                                @for part in draft.step.parts() { (self.part(written, *part)) }
+                                @if draft.step == Step::Monitors { (self.automatic(written)) }
+                            }
+                        }
+                        (self.carried(written.as_ref()))
+                        p.bar {
+                            @if draft.step != Step::Cluster { button name="go" value="back" { "Back" } " " }
+                            @if draft.step != Step::Finish { button.go name="go" value="next" { "Next" } " " }
+                            button name="go" value="stay" { "Update the text" }
+                        }
+                    }
+                    (self.paper())
+                }
+            }
+        }
+    }
+
+    fn steps(&self) -> Markup {
+        html! {
+            div.steps role="group" aria-label="Steps" {
+                @for (number, step) in (1..).zip(Step::ALL) {
+                    @let wrong = self.notes.iter().filter(|note| !note.warning && note.step() == Some(step)).count();
+                    @let current = (step == self.draft.step).then_some("step");
+                    button name="go" value={ "to " (step.word()) } aria-current=[current] {
+                        (number) " " (step.title())
+                        span data-count=(step.word()) { @if wrong > 0 { " " (Look::Caution.says(wrong)) } }
+                    }
+                }
+            }
+        }
+    }
+
+    /// All sections of a kind.
+    fn part(&self, written: &Written<'_>, part: Part) -> Markup {
+        if part.is_single() {
+            return self.item(written, Place::of(part, 0), 1);
+        }
+        if part != Part::Member {
+            return self.list(written, part, 0);
+        }
+        let groups = written.places(Part::Group);
+        html! {
+            @if groups.is_empty() { p { "There is no group yet: add one in the previous step." } }
+            @for group in groups {
+                h3 { "Group " (written.name(group)) }
+                (self.list(written, part, group.number))
+            }
+        }
+    }
+
+    /// Lists the implicit monitors.
+    fn automatic(&self, written: &Written<'_>) -> Markup {
+        let own: Vec<String> =
+            written.places(Part::Monitor).into_iter().map(|place| written.name(place)).collect();
+        let all = self.loaded.iter().flat_map(|loaded| loaded.config.monitors.keys());
+        let others: Vec<String> = all
+            .map(ToString::to_string)
+            .filter(|name| !own.contains(name))
+            .map(|name| format!("`{name}`"))
+            .collect();
+        html! {
+            p {
+                "Added automatically: " code { "userw" } ", which detects a hung server"
+                @if !others.is_empty() { ", and the monitors of mirrored disks: " (words(&others.join(", "))) }
+                "."
+            }
+        }
+    }
+
+    fn list(&self, written: &Written<'_>, part: Part, group: usize) -> Markup {
+        let count = written.count(part, group);
+        let next = Place { part, group, number: count };
+        html! {
+            @for number in 0..count { (self.item(written, Place { part, group, number }, count)) }
+            p { button name="go" value={ "add " (next) } { "Add a " (noun(part)) } }
+        }
+    }
+
+    fn item(&self, written: &Written<'_>, place: Place, count: usize) -> Markup {
+        let own =
+            self.notes.iter().filter(|note| note.about.as_ref().is_some_and(|(there, _)| *there == place));
+        let wrong = own.filter(|note| !note.warning).count();
+        let name = written.name(place);
+        let title = match place.part {
+            Part::Heartbeat => format!("{} {}", noun(place.part), place.number + 1),
+            part if part.is_single() => noun(part).to_owned(),
+            part if name.is_empty() => format!("new {}", noun(part)),
+            part => format!("{} {name}", noun(part)),
+        };
+        let all = if place.part == Part::Member { written.places(Part::Member).len() } else { count };
+        if !self.draft.is_open(place, all) {
+            let kind = written.text_of(place, "type");
+            return html! {
+                p.closed {
+                    button name="go" value={ "open " (place) } { "Edit " (title) }
+                    " " small { (kind) " " (written.text_of(place, "comment")) }
+                    span data-item=(place) { @if wrong > 0 { " " (Look::Bad.says(wrong)) } }
+                }
+            };
+        }
+        let fields = self.agents.fields(written, place);
+        let shelves = [
+            (Shelf::Front, ""),
+            (Shelf::Told, "Optional agent parameters"),
+            (Shelf::Failure, "Failure handling"),
+            (Shelf::Times, "Timing overrides"),
+            (Shelf::More, "More"),
+        ];
+        html! {
+            fieldset.item {
+                legend { (title) }
+                @if fields.iter().any(|field| field.key == "name") {
+                    // The name that references use until the new one is usable.
+                    input type="hidden" name={ "called " (place) " name" } value=(self.draft.called(place, &name));
+                }
+                (self.others(written, place, &fields))
+                @for (shelf, heading) in shelves {
+                    @let here: Vec<&Field> = fields.iter().filter(|field| field.shelf == shelf).collect();
+                    @let shown: Vec<Shown<'_>> = here.iter().map(|field| self.shown(written, place, field, &fields)).collect();
+                    @let content = html! { @for one in &shown { (one.markup()) (self.script(one)) } };
+                    @if heading.is_empty() { (content) }
+                    @else if !here.is_empty() {
+                        details open[shown.iter().any(|one| !one.notes.is_empty())] {
+                            summary {
+                                (heading)
+                                @let given = shown.iter().filter(|one| !one.value.is_empty()).count();
+                                @if given > 0 { " " small { "(" (given) " set)" } }
+                            }
+                            (content)
+                        }
+                    }
+                }
+                @if !place.part.is_single() {
+                    p.acts {
+                        @if place.number > 0 {
+                            button name="go" value={ "earlier " (place) } { "Move up" } " "
+                        }
+                        button name="go" value={ "remove " (place) } { "Remove " (title) }
+                    }
+                }
+            }
+        }
+    }
+
+    fn shown<'b>(
+        &'b self,
+        written: &Written<'_>,
+        place: Place,
+        field: &'b Field,
+        all: &[Field],
+    ) -> Shown<'b> {
+        let outer = |key: &str| key.split_once('.').map(|(outer, _)| outer.to_owned());
+        let first = all.iter().find(|one| outer(&one.key).is_some() && outer(&one.key) == outer(&field.key));
+        let is_first = first.is_some_and(|one| one.key == field.key);
+        Shown {
+            place,
+            field,
+            value: written.value(place, field),
+            notes: notes::at(&self.notes, place, &field.key, is_first).collect(),
+            first: self.draft.is_new && self.draft.open == Some(place) && field.key == all[0].key,
+        }
+    }
+
+    /// Messages about the section itself, and about keys that have no field.
+    fn others(&self, written: &Written<'_>, place: Place, fields: &[Field]) -> Markup {
+        let has = |about: &str| {
+            fields.iter().any(|field| {
+                field.key == about || field.key.split_once('.').is_some_and(|(outer, _)| outer == about)
+            })
+        };
+        let own = self.notes.iter().filter_map(|note| Some((note, note.about.as_ref()?)));
+        let own: Vec<_> = own.filter(|(_, (there, about))| *there == place && !has(about)).collect();
+        html! {
+            div.notes data-notes=(name("now", place, "")) {
+                @for (one, (_, about)) in own {
+                    p {
+                        (note(one))
+                        @if written.has(place, about) && !one.warning {
+                            " " button name="go" value={ "drop " (place) " " (about) } { "Remove " (about) }
+                        }
+                    }
+                }
+            }
+        }
+    }
+
+    /// An editor for the script that a command runs, if that is in the configuration's directory.
+    fn script(&self, shown: &Shown<'_>) -> Markup {
+        let Some((folder, path)) = self.folder.zip(script_of(shown)) else { return html! {} };
+        let own = self.draft.scripts.get(&path).cloned();
+        let (text, there) = match own.or_else(|| scripts::read(folder, &path)) {
+            Some(text) => (text, true),
+            None if folder.join(&path).exists() => return html! {},
+            None => (String::new(), false),
+        };
+        let id = format!("s-{}-{}", shown.place, shown.field.key).replace(['/', '.', ' '], "-");
+        html! {
+            div.field {
+                label for=(id) { "The script " code { (path) } @if !there { " (does not exist yet)" } }
+                textarea id=(id) name={ "script " (path) } rows=(text.lines().count().clamp(6, 24)) spellcheck="false" {
+                    "\n" (text)
+                }
+            }
+        }
+    }
+
+    /// Hidden fields for edited scripts that are not in view.
+    fn carried(&self, written: Option<&Written<'_>>) -> Markup {
+        let open = |path: &String| {
+            let Some(written) = written else { return false };
+            let parts = self.draft.step.parts().iter().flat_map(|part| written.places(*part));
+            let open = parts.filter(|place| {
+                let count = if place.part == Part::Member {
+                    written.places(Part::Member).len()
+                } else {
+                    written.count(place.part, 0)
+                };
+                self.draft.is_open(*place, count)
+            });
+            open.flat_map(|place| written.fields(place).into_iter().map(move |field| (place, field)))
+                .filter(|(_, field)| field.input == Input::Command)
+                .any(|(place, field)| {
+                    scripts::of_command(&written.value(place, &field)).as_ref() == Some(path)
+                })
+        };
+        html! {
+            @for (path, text) in self.draft.scripts.iter().filter(|(path, _)| !open(path)) {
+                input type="hidden" name={ "script " (path) } value=(text);
+            }
+        }
+    }
+
+    /// The file's editor, with marks on the lines that have errors or warnings.
+    fn paper(&self) -> Markup {
+        let text = &self.draft.text;
+        let count = text.split('\n').count();
+        let marked = |line: usize| {
+            self.notes.iter().filter(move |note| note.line == line).map(|note| note.warning).min()
+        };
+        html! {
+            div.text {
+                h2 #text { "The file" }
+                div.paper {
+                    pre #lines aria-hidden="true" {
+                        @for line in 1..=count {
+                            @match marked(line) {
+                                Some(false) => b.bad { "✖" (line) },
+                                Some(true) => b.caution { "▲" (line) },
+                                None => (line),
+                            }
+                            "\n"
+                        }
+                    }
+                    textarea name="file" wrap="off" rows=(count + 1) spellcheck="false" autocapitalize="off" aria-labelledby="text"
+                        aria-describedby="wrong" { "\n" (text) }
+                }
+                ul #wrong {
+                    @for one in self.notes.iter().take(tasuki_config::MOST_SHOWN) {
+                        li {
+                            @if one.line > 0 { "Line " (one.line) ": " }
+                            (note(one))
+                            @if let Some((place, _)) = &one.about {
+                                " " button name="go" value={ "open " (place) } { "Go to field" }
+                            }
+                        }
+                    }
+                    @if self.notes.is_empty() { li { (Look::Good.says("No errors.")) } }
+                }
+                p { button name="go" value="take" { "Download the file" } }
+            }
+        }
+    }
+}
+
+fn script_of(shown: &Shown<'_>) -> Option<String> {
+    (shown.field.input == Input::Command).then(|| scripts::of_command(&shown.value))?
+}

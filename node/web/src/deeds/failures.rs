@@ -1,0 +1,58 @@
+//! The action that resets fail counts, so that recovery is tried again.
+
+use async_trait::async_trait;
+use tasuki_app::{App, AppError, Caller, Role};
+use tasuki_core::ids::GroupName;
+
+use super::{Deed, Foreseen, Given, Said, sentences, shell};
+use crate::{page::Seen, requests::quoted};
+
+/// Resets the fail counts of a group or a resource instance.
+pub struct Forgetting {
+    group: GroupName,
+}
+
+impl Forgetting {
+    pub(super) fn of(given: &Given<'_>) -> Result<Self, AppError> {
+        Ok(Self { group: given.must("group")?.into() })
+    }
+}
+
+#[async_trait]
+impl Deed for Forgetting {
+    fn fields(&self) -> Vec<(&'static str, String)> {
+        vec![("do", "reset".to_owned()), ("group", self.group.to_string())]
+    }
+
+    fn command(&self) -> String {
+        format!("group reset {}", shell(self.group.as_str()))
+    }
+
+    fn title(&self) -> String {
+        format!("Reset the fail counts of {}", self.group)
+    }
+
+    fn afterwards(&self) -> String {
+        format!("/group/{}", quoted(self.group.as_str()))
+    }
+
+    fn keeps_reason(&self) -> bool {
+        false
+    }
+
+    async fn foresee(&self, seen: &Seen<'_>) -> Result<Foreseen, AppError> {
+        seen.by.must_be(Role::Operator)?;
+        let group = &self.group;
+        let failures = seen.app.explain(seen.by, group)?.failures;
+        let mut happens: Vec<String> =
+            failures.iter().map(|failure| format!("Cleared: {failure}.")).collect();
+        happens.push(format!(
+            "{group} gets all its configured restarts and failovers again. If recovery was abandoned, it is retried in place at once."
+        ));
+        Ok(Foreseen { told: happens.join("\n"), content: sentences(&happens, &[]), ..Foreseen::default() })
+    }
+
+    async fn perform(&self, app: &App, by: &Caller, _: Said) -> Result<(), AppError> {
+        app.group_reset(by, self.group.clone()).await.map(drop)
+    }
+}

@@ -1,0 +1,81 @@
+//! `/events`: the history of changes with time, author and reason, newest first.
+
+use maud::{Markup, html};
+use tasuki_app::{AppError, wall_now};
+use tasuki_core::{
+    registry::{Change, state::HISTORY_LIMIT},
+    time::WallTime,
+};
+use tasuki_render::{spans::since, words};
+
+use super::{
+    page::{Page, Part, Seen, at},
+    requests::Fields,
+};
+
+const SHOWN: usize = 200;
+
+pub fn page(seen: &Seen<'_>, fields: &Fields) -> Result<Page, AppError> {
+    let field = |name: &str| fields.get(name).map_or("", |value| value.trim());
+    let (about, until) = (field("about"), field("until"));
+    let changes = match until {
+        "" => changes(seen, about, SHOWN)?,
+        until => changes_until(seen, about, since(until).map_err(AppError::Invalid)?.begins(wall_now()))?,
+    };
+    let search = html! {
+        form.search method="get" action="/events" {
+            label for="about" { "About" }
+            input #about name="about" value=(about) placeholder="a server, group, resource or monitor";
+            label { "Until" input name="until" value=(until) placeholder="2026-11-23 01:00 (UTC)"; }
+            button { "Show" }
+            @if !about.is_empty() || !until.is_empty() { a href="/events" { "All" } }
+        }
+    };
+    let parts = vec![Part { id: "search", content: search }, Part { id: "events", content: table(&changes) }];
+    Ok(Page::new("Events", parts))
+}
+
+/// The newest `most` changes that concern `about` (all if it is empty), worded for display.
+pub fn changes(seen: &Seen<'_>, about: &str, most: usize) -> Result<Vec<Change>, AppError> {
+    // Transitional states are filtered out, so fetch more than needed.
+    let mut changes = told(&seen.app.history(seen.by, about, Some(2 * most))?);
+    changes.drain(..changes.len().saturating_sub(most));
+    Ok(changes)
+}
+
+/// The last changes up to `until`, including that whole second.
+fn changes_until(seen: &Seen<'_>, about: &str, until: WallTime) -> Result<Vec<Change>, AppError> {
+    let mut changes = seen.app.history(seen.by, about, Some(HISTORY_LIMIT))?;
+    changes.retain(|change| change.at.0 < until.0 + 1000);
+    let mut changes = told(&changes);
+    changes.drain(..changes.len().saturating_sub(SHOWN));
+    Ok(changes)
+}
+
+/// Drops transitional states and words the rest for display.
+pub fn told(changes: &[Change]) -> Vec<Change> {
+    let changes: Vec<Change> = changes.iter().filter(|change| !words::is_passing(change)).cloned().collect();
+    words::changes(&changes)
+}
+
+pub fn table(changes: &[Change]) -> Markup {
+    html! {
+        @if changes.is_empty() { p { "No events." } }
+        @else {
+            table.cards {
+                thead { tr {
+                    @for word in ["Time", "Event", "Reason", "By", "Revision"] { th scope="col" { (word) } }
+                } }
+                tbody { @for change in changes.iter().rev() {
+                    tr {
+                        td data-label="Time" { (at(change.at)) }
+                        td data-label="Event" { (change.what) }
+                        td data-label="Reason" { (change.reason.as_deref().unwrap_or_default()) }
+                        td data-label="By" { (change.author) }
+                        td data-label="Revision" { (change.revision) }
+                    }
+                } }
+            }
+        }
+    }
+}

@@ -1,0 +1,61 @@
+//! Renders a forecast as a table and a list of steps, for confirmation pages and `/whatif`.
+
+use maud::{Markup, html};
+use tasuki_app::plan::Plan;
+use tasuki_core::{ids::ServerName, placement::forecast::Interruption};
+
+use super::page::{Look, group_link};
+
+pub fn steps(plan: &Plan) -> Markup {
+    html! {
+        @if !plan.steps.is_empty() {
+            details open[plan.steps.len() < 12] {
+                summary { "Step by step" }
+                ol { @for step in &plan.steps {
+                    li { (step.text) @if let Some(reason) = &step.reason { small { ": " (reason) } } }
+                } }
+            }
+        }
+    }
+}
+
+/// The effect on each group.
+pub fn outcome(plan: &Plan) -> Markup {
+    html! {
+        @if plan.interruptions.is_empty() { p { "No group is affected." } }
+        @else {
+            table.cards {
+                thead { tr {
+                    @for word in ["Group", "From", "To", "Downtime"] { th scope="col" { (word) } }
+                } }
+                tbody { @for one in &plan.interruptions {
+                    tr {
+                        th scope="row" { (group_link(&one.group)) }
+                        td data-label="From" { (place(one.from.as_ref())) }
+                        td data-label="To" { (place(one.to.as_ref())) }
+                        td data-label="Downtime" { (away(one)) }
+                    }
+                } }
+            }
+        }
+        @if !plan.down.is_empty() {
+            p { (Look::Bad.says("Should run, but would stay offline:")) " "
+                @for group in &plan.down { (group_link(group)) " " } }
+        }
+        @if !plan.settled { p { (Look::Bad.says(&plan.ending)) } }
+    }
+}
+
+fn place(server: Option<&ServerName>) -> &str {
+    server.map_or("nowhere", ServerName::as_str)
+}
+
+fn away(one: &Interruption) -> Markup {
+    let seconds = |ms: u64| format!("{}.{} s", ms / 1000, ms % 1000 / 100);
+    match (one.interrupts(), one.total_ms()) {
+        (_, None) => Look::Off.says("until it is started again"),
+        (false, Some(_)) => Look::Good.says("it starts"),
+        (true, Some(ms)) if one.unknown.is_empty() => Look::Going.says(format!("about {}", seconds(ms))),
+        (true, Some(_)) => Look::Going.says("unknown (never measured)"),
+    }
+}

@@ -1,0 +1,471 @@
+//! The web manager: server-rendered pages on their own port. Every page works without JavaScript; one small
+//! script adds live updates. Actions use the same service layer, roles and history as the command line.
+//!
+//! | file | purpose |
+//! |---|---|
+//! | `settings.rs`, `listen.rs` | whether and where it listens |
+//! | `requests.rs` | request parsing; host, origin and size checks |
+//! | `sessions.rs`, `login.rs`, `passwords.rs` | authentication |
+//! | `page.rs` | the common layout and state badges |
+//! | `now.rs`, `server.rs`, `group.rs`, `resource.rs`, `monitors.rs`, `mirrors.rs`, `alerts.rs`, `events.rs`, `whatif.rs`, `config.rs`, `history.rs` | one page each |
+//! | `deeds/` | actions and their confirmation page |
+//! | `follows.rs` | forecast rendering |
+//! | `builder/` | `/config/build`: the configuration editor, which also runs standalone |
+//! | `logs.rs` | the log archive of all servers |
+//! | `live.rs`, `live.js` | live updates |
+
+mod alerts;
+pub mod builder;
+mod config;
+mod deeds;
+mod events;
+mod follows;
+mod group;
+mod history;
+mod listen;
+mod live;
+mod login;
+mod logs;
+mod mirrors;
+mod monitors;
+mod now;
+mod page;
+mod passwords;
+mod requests;
+mod resource;
+mod server;
+mod sessions;
+mod settings;
+mod whatif;
+
+use std::{
+    net::IpAddr,
+    sync::{Arc, LazyLock},
+};
+
+use axum::{
+    body::Body,
+    http::{HeaderValue, Method, Request, Response, StatusCode, header, request::Parts as Head},
+};
+use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
+use maud::{Markup, html};
+use tasuki_app::{App, AppError, Caller, error::Exit, old::answered, wall_now, web::Door};
+use tasuki_core::{
+    config::NetworkUse,
+    ids::{NetworkName, ServerName},
+};
+use tasuki_identity::{Identity, IdentityError};
+
+use self::{
+    deeds::Outcome,
+    page::{Others, Page, Part, Seen, document, failure, frame},
+    passwords::Tries,
+    requests::{Refused, fields, segments},
+    sessions::{Session, Sessions},
+};
+pub use self::{
+    listen::serve,
+    settings::{VARIABLE, WebSettings},
+};
+
+const STYLE: &str = include_str!("style.css");
+/// The Content-Security-Policy hash of the only permitted inline style.
+static STYLE_DIGEST: LazyLock<String> =
+    LazyLock::new(|| BASE64.encode(ring::digest::digest(&ring::digest::SHA256, STYLE.as_bytes())));
+const SCRIPT: &str = include_str!("live.js");
+/// The logo: a sash (tasuki).
+const ICON: &str = r##"<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 16 16"><circle cx="8" cy="8" r="7" fill="#0072b2"/><path d="M3 4l10 8" stroke="#fff" stroke-width="3"/></svg>"##;
+
+/// The web manager of a server. Cheap to clone.
+#[derive(Clone)]
+pub struct Web(Arc<Parts>);
+
+struct Parts {
+    app: App,
+    door: Arc<Door>,
+    sessions: Sessions,
+    tries: Tries,
+    me: ServerName,
+    settings: WebSettings,
+}
+
+impl Web {
+    /// `door` must be the one that the service layer issues login links from.
+    ///
+    /// # Errors
+    /// If the server's identity files are invalid.
+    pub fn new(
+        app: App,
+        door: Arc<Door>,
+        identity: &Identity,
+        settings: WebSettings,
+    ) -> Result<Self, IdentityError> {
+        let (sessions, me) = (Sessions::new(identity.voucher()?), identity.server().clone());
+        Ok(Self(Arc::new(Parts { app, door, sessions, tries: Tries::default(), me, settings })))
+    }
+
+    fn app(&self) -> &App {
+        &self.0.app
+    }
+
+    fn sessions(&self) -> &Sessions {
+        &self.0.sessions
+    }
+
+    fn tries(&self) -> &Tries {
+        &self.0.tries
+    }
+
+    /// The login page.
+    fn log_in(&self, why: Option<&str>, path: &str) -> Markup {
+        login::without(why, path, self.app().applied().has_passwords())
+    }
+
+    fn settings(&self) -> &WebSettings {
+        &self.0.settings
+    }
+
+    /// The addresses to listen on, according to the local registry; none while the web manager is off.
+    fn addresses(&self) -> Vec<IpAddr> {
+        let state = self.app().applied();
+        let floating = state.web_address();
+        if floating.is_none() && !self.settings().always {
+            return Vec::new();
+        }
+        let own = state.servers.get(&self.0.me).map(|server| &server.config.value.addresses);
+        let mut all: Vec<IpAddr> = own.into_iter().flat_map(|own| own.values().copied()).collect();
+        all.extend(self.settings().addresses.iter().copied().chain(floating));
+        all.sort();
+        all.dedup();
+        all
+    }
+
+    /// The URLs of the other servers, on the network that the request came by.
+    fn others(&self, host: &str) -> Others {
+        let state = self.app().applied();
+        let asked: Option<IpAddr> = requests::name_of(host).parse().ok();
+        let own = state.servers.get(&self.0.me).map(|server| server.config.value.addresses.clone());
+        let own = own.unwrap_or_default();
+        let networks = state.settings.as_ref().map(|settings| &settings.value.networks);
+        let public = |network: &NetworkName| {
+            networks
+                .is_some_and(|all| all.get(network).is_some_and(|one| one.uses.contains(&NetworkUse::Public)))
+        };
+        let same = own.iter().find(|(_, address)| Some(**address) == asked).map(|(network, _)| network);
+        let network = same.or_else(|| own.keys().find(|network| public(network))).or(own.keys().next());
+        let port = self.settings().port;
+        let others = state
+            .servers
+            .iter()
+            .filter(|(name, server)| **name != self.0.me && server.config.value.role.runs_groups());
+        let places = others.filter_map(|(_, server)| {
+            let address = server.config.value.addresses.get(network?)?;
+            Some(listen::place(*address, port))
+        });
+        Others { places: places.collect(), floats: same.is_none() }
+    }
+
+    /// Handles one HTTP request.
+    pub async fn answer<B>(&self, request: Request<B>) -> Response<Body>
+    where
+        B: axum::body::HttpBody<Data = bytes::Bytes> + Send + 'static,
+        B::Error: Into<axum::BoxError>,
+    {
+        let (head, body) = request.into_parts();
+        let host = requests::host(&head.uri, &head.headers);
+        let known = |name: &str| {
+            self.settings().names.iter().any(|own| own == name)
+                || self.app().applied().servers.keys().any(|server| server.as_str().to_lowercase() == name)
+        };
+        if let Err(refused) = requests::is_meant(host.as_deref(), known) {
+            return plainly(refused);
+        }
+        let host = host.unwrap_or_default();
+        let response = match head.method {
+            Method::GET | Method::HEAD => self.show(&head, &host).await,
+            _ => self.act(&head, Body::new(body), &host).await.unwrap_or_else(plainly),
+        };
+        secured(response, &self.others(&host).places.join(" "))
+    }
+
+    /// Handles GET and HEAD.
+    async fn show(&self, head: &Head, host: &str) -> Response<Body> {
+        let (path, query) = (head.uri.path(), head.uri.query().unwrap_or_default());
+        let segments = segments(path);
+        let segments: Vec<&str> = segments.iter().map(String::as_str).collect();
+        match segments[..] {
+            ["live.js"] => return file("text/javascript; charset=utf-8", SCRIPT),
+            ["icon.svg"] => return file("image/svg+xml", ICON),
+            // A liveness probe, for pages that have lost their server.
+            ["alive"] => return answer(StatusCode::NO_CONTENT, "text/plain", Body::empty()),
+            [name @ ("build.css" | "build.js")] => return builder::asset(name),
+            ["login", word] => {
+                return match self.0.door.expects(word) {
+                    Some(guest) => page(StatusCode::OK, login::by_link(&guest)),
+                    None => page(
+                        StatusCode::FORBIDDEN,
+                        self.log_in(Some("this link has expired or was already used"), "/"),
+                    ),
+                };
+            }
+            _ => {}
+        }
+        let registry = self.app().applied();
+        let session = self.sessions().shown(&head.headers, &registry, wall_now());
+        if segments == ["live"] {
+            let fields = fields(query);
+            let body = match session {
+                Ok(session) => {
+                    live::follow(self.clone(), session, fields.get("page").map_or("/", String::as_str))
+                }
+                // Any other status would stop the browser from reconnecting.
+                Err(_) => Body::from("event: over\ndata:\n\n"),
+            };
+            return answer(StatusCode::OK, "text/event-stream", body);
+        }
+        let session = match session {
+            Ok(session) => session,
+            Err(why) => {
+                return page(StatusCode::UNAUTHORIZED, self.log_in(why.as_deref(), path));
+            }
+        };
+        if segments == ["logs"] {
+            return match logs::archive(self.app(), &session.caller()) {
+                Ok(response) => response,
+                Err(error) => self.failed(&session.caller(), &error, path, host).await,
+            };
+        }
+        self.whole(&session.caller(), path, query, host).await
+    }
+
+    async fn whole(&self, by: &Caller, path: &str, query: &str, host: &str) -> Response<Body> {
+        match self.page(by, path, query, false).await {
+            Ok((seen, made)) => page(StatusCode::OK, document(&seen, &made, path, &self.others(host))),
+            Err(error) => self.failed(by, &error, path, host).await,
+        }
+    }
+
+    /// Renders an error, with the navigation if possible.
+    async fn failed(&self, by: &Caller, error: &AppError, path: &str, host: &str) -> Response<Body> {
+        let status = match error.exit() {
+            Exit::Usage => StatusCode::BAD_REQUEST,
+            Exit::NotFound => StatusCode::NOT_FOUND,
+            Exit::Refused => StatusCode::CONFLICT,
+            Exit::Unreachable => StatusCode::SERVICE_UNAVAILABLE,
+            Exit::PermissionDenied => StatusCode::FORBIDDEN,
+            Exit::Failed => StatusCode::INTERNAL_SERVER_ERROR,
+        };
+        let part = Part { id: "failure", content: failure(error) };
+        let made = Page { is_live: false, ..Page::new("Request failed", vec![part]) };
+        match Seen::now(self.app(), by).await {
+            Ok(seen) => page(status, document(&seen, &made, path, &self.others(host))),
+            Err(_) => page(status, frame("Tasuki", html! { main { (failure(error)) } })),
+        }
+    }
+
+    /// Renders a page. `is_open` marks a live update, which leaves plans and forms as they were shown.
+    async fn page<'a>(
+        &'a self,
+        by: &'a Caller,
+        path: &str,
+        query: &str,
+        is_open: bool,
+    ) -> Result<(Seen<'a>, Page), AppError> {
+        let making = async {
+            let seen = Seen::now(self.app(), by).await?;
+            let segments = segments(path);
+            let segments: Vec<&str> = segments.iter().map(String::as_str).collect();
+            let fields = fields(query);
+            let made = match segments[..] {
+                [] => now::page(&seen)?,
+                ["server", name] => server::page(&seen, name)?,
+                ["group", name] => group::page(&seen, name)?,
+                ["resource", name] => resource::page(&seen, name, is_open).await?,
+                ["monitors"] => monitors::page(&seen)?,
+                ["mirrors"] => mirrors::all(&seen).await?,
+                ["mirror", name] => mirrors::one(&seen, name).await?,
+                // This reads the disks, so it runs only on an explicit page load.
+                ["mirror", _, "differences"] if is_open => Page::new("", Vec::new()),
+                ["mirror", name, "differences"] => mirrors::differences(&seen, name).await?,
+                ["alerts"] => alerts::page(&seen, &fields)?,
+                ["events"] => events::page(&seen, &fields)?,
+                ["plan" | "do" | "whatif" | "history"] | ["config", "build"] if is_open => {
+                    Page::new("", Vec::new())
+                }
+                ["plan"] => deeds::plan(&seen, &fields).await?,
+                ["config"] => config::page(&seen).await?,
+                ["history"] => history::page(&seen, &fields).await?,
+                ["config", "build"] => builder::deliver::begin(&seen).await?,
+                ["whatif"] => whatif::page(&seen, &fields).await?,
+                _ => {
+                    return Err(AppError::Coded {
+                        code: "TSK-1686".to_owned(),
+                        message: format!("there is no page {path}"),
+                        remedy: "return to the Overview page".to_owned(),
+                        exit: Exit::NotFound,
+                    });
+                }
+            };
+            Ok((seen, made))
+        };
+        // Renders even without quorum; the page's banner says so.
+        answered(true, making).await.0
+    }
+
+    /// Handles POST, and rejects other methods.
+    async fn act(&self, head: &Head, body: Body, host: &str) -> Result<Response<Body>, Refused> {
+        if head.method != Method::POST {
+            let text = format!("The method {} is not supported.", head.method);
+            return Err(Refused(StatusCode::METHOD_NOT_ALLOWED, text));
+        }
+        let segments = segments(head.uri.path());
+        let segments: Vec<&str> = segments.iter().map(String::as_str).collect();
+        let registry = self.app().applied();
+        if segments == ["go-on"] {
+            // Cross-origin by design: the token that the other server signed authenticates it.
+            let fields = requests::form(head, body).await?;
+            let pass = fields.get("pass").map_or("", String::as_str);
+            return Ok(match self.sessions().passed(pass, &registry, wall_now()) {
+                Ok(session) => {
+                    let to = own_path(fields.get("page"));
+                    self.begin(&session, page(StatusCode::OK, login::goes_on(to)))
+                }
+                Err(why) => page(StatusCode::FORBIDDEN, self.log_in(Some(&why), "/")),
+            });
+        }
+        requests::is_own(&head.headers, host)?;
+        if segments == ["login"] {
+            return Ok(self.by_password(head, &requests::form(head, body).await?).await);
+        }
+        if let ["login", word] = segments[..] {
+            let session = self.0.door.let_in(word).and_then(|guest| Session::of(guest, wall_now()));
+            return Ok(match session {
+                Some(session) => self.begin(&session, goes_to("/")),
+                None => page(
+                    StatusCode::FORBIDDEN,
+                    self.log_in(Some("this link has expired or was already used"), "/"),
+                ),
+            });
+        }
+        let session = match self.sessions().shown(&head.headers, &registry, wall_now()) {
+            Ok(session) => session,
+            Err(why) => return Ok(page(StatusCode::UNAUTHORIZED, self.log_in(why.as_deref(), "/"))),
+        };
+        match segments[..] {
+            ["logout"] => {
+                let mut response = page(StatusCode::OK, self.log_in(Some("you have logged out"), "/"));
+                set_cookie(&mut response, &sessions::forget());
+                Ok(response)
+            }
+            ["seen"] => {
+                let (by, fields) = (session.caller(), requests::form(head, body).await?);
+                let ids = fields.get("ids").map_or("", String::as_str).split(' ');
+                let ids = ids.filter_map(|id| id.parse().ok()).collect();
+                Ok(match self.app().alert_seen(&by, ids).await {
+                    Ok(_) => goes_to("/alerts"),
+                    Err(error) => self.failed(&by, &error, "/alerts", host).await,
+                })
+            }
+            ["config", "build"] => {
+                let typed = requests::text(head, body, builder::LARGEST_FORM).await?;
+                Ok(self.build(&session.caller(), requests::pairs(&typed), host).await)
+            }
+            ["do"] => {
+                let (by, fields) = (session.caller(), requests::form(head, body).await?);
+                Ok(self.perform(&by, &fields, host).await)
+            }
+            _ => Err(Refused(StatusCode::NOT_FOUND, format!("There is no action at {}.", head.uri.path()))),
+        }
+    }
+
+    async fn perform(&self, by: &Caller, fields: &requests::Fields, host: &str) -> Response<Body> {
+        let acting = async {
+            let seen = Seen::now(self.app(), by).await?;
+            let outcome = deeds::perform(&seen, fields).await?;
+            Ok::<_, AppError>((seen, outcome))
+        };
+        match acting.await {
+            Ok((_, Outcome::Done(to))) => goes_to(&to),
+            Ok((seen, Outcome::Changed(made))) => {
+                page(StatusCode::CONFLICT, document(&seen, &made, "/do", &self.others(host)))
+            }
+            Err(error) => self.failed(by, &error, "/do", host).await,
+        }
+    }
+
+    fn begin(&self, session: &Session, mut response: Response<Body>) -> Response<Body> {
+        match self.sessions().cookie(session) {
+            Ok(cookie) => {
+                set_cookie(&mut response, &cookie);
+                if let Some(known) = self.sessions().known_cookie(session, &self.app().applied()) {
+                    set_cookie(&mut response, &known);
+                }
+                response
+            }
+            Err(error) => page(StatusCode::INTERNAL_SERVER_ERROR, frame("Tasuki", failure(&error))),
+        }
+    }
+}
+
+/// Adds the security headers: only our scripts run, and requests go only to the cluster's servers.
+fn secured(mut response: Response<Body>, others: &str) -> Response<Body> {
+    let style = &*STYLE_DIGEST;
+    let policy = format!(
+        "default-src 'none'; style-src 'self' 'sha256-{style}'; script-src 'self'; img-src 'self'; connect-src 'self' {others}; \
+         form-action 'self' {others}; base-uri 'none'; frame-ancestors 'none'"
+    );
+    let headers = response.headers_mut();
+    for (name, value) in [
+        (header::CONTENT_SECURITY_POLICY, policy.as_str()),
+        (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
+        (header::REFERRER_POLICY, "same-origin"),
+    ] {
+        if let Ok(value) = HeaderValue::from_str(value) {
+            headers.insert(name, value);
+        }
+    }
+    headers.entry(header::CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
+    response
+}
+
+fn answer(status: StatusCode, kind: &'static str, body: Body) -> Response<Body> {
+    let mut response = Response::new(body);
+    *response.status_mut() = status;
+    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(kind));
+    response
+}
+
+fn page(status: StatusCode, markup: Markup) -> Response<Body> {
+    answer(status, "text/html; charset=utf-8", Body::from(markup.into_string()))
+}
+
+/// A static file, which may be cached: it changes only with the program.
+fn file(kind: &'static str, text: &'static str) -> Response<Body> {
+    let mut response = answer(StatusCode::OK, kind, Body::from(text));
+    response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static("max-age=300"));
+    response
+}
+
+fn plainly(Refused(status, why): Refused) -> Response<Body> {
+    answer(status, "text/plain; charset=utf-8", Body::from(why + "\n"))
+}
+
+fn goes_to(path: &str) -> Response<Body> {
+    let mut response = answer(StatusCode::SEE_OTHER, "text/plain", Body::empty());
+    if let Ok(path) = HeaderValue::from_str(path) {
+        response.headers_mut().insert(header::LOCATION, path);
+    }
+    response
+}
+
+/// Restricts a redirect target to a local path.
+fn own_path(said: Option<&String>) -> &str {
+    let own = said.filter(|to| to.starts_with('/') && !to.starts_with("//") && !to.contains('\\'));
+    own.map_or("/", String::as_str)
+}
+
+fn set_cookie(response: &mut Response<Body>, cookie: &str) {
+    if let Ok(cookie) = HeaderValue::from_str(cookie) {
+        response.headers_mut().append(header::SET_COOKIE, cookie);
+    }
+}

@@ -1,0 +1,153 @@
+//! The web manager's listeners: TLS, timeouts and connection limits.
+
+use std::{
+    collections::BTreeMap,
+    net::{IpAddr, SocketAddr},
+    pin::pin,
+    sync::Arc,
+    time::Duration,
+};
+
+use axum::http::Request;
+use futures::StreamExt as _;
+use hyper_util::{
+    rt::{TokioExecutor, TokioIo, TokioTimer},
+    server::conn::auto::Builder,
+};
+use socket2::SockRef;
+use tasuki_net::{
+    listen::bind_tcp,
+    places::{Guest, Places, Room},
+};
+use tokio::{
+    net::TcpListener,
+    time::{sleep, timeout},
+};
+use tokio_rustls::{TlsAcceptor, rustls::ServerConfig};
+use tokio_stream::wrappers::TcpListenerStream;
+use tokio_util::sync::CancellationToken;
+use tonic::{Extensions, transport::server::TcpConnectInfo};
+
+use super::{Web, passwords::AskedFrom};
+
+/// The timeout for the TLS handshake, for request headers, and for HTTP/2 keep-alives.
+const PATIENCE: Duration = Duration::from_secs(10);
+/// A client that reads nothing for this long is disconnected.
+const READS_WITHIN: Duration = Duration::from_secs(30);
+/// The interval between checks for new addresses of this server.
+const AGAIN: Duration = Duration::from_secs(5);
+/// The most concurrent requests on one connection.
+const AT_ONCE: u32 = 64;
+
+/// Listens on all of the web manager's addresses, including ones added later, until `shutdown` is cancelled.
+/// A port in use is only logged: no group depends on the web manager.
+pub async fn serve(web: Web, tls: Arc<ServerConfig>, shutdown: CancellationToken) {
+    let places = Places::new(Room::default());
+    let mut registry = web.app().watch();
+    let mut open: BTreeMap<SocketAddr, CancellationToken> = BTreeMap::new();
+    let mut said: Vec<SocketAddr> = Vec::new();
+    loop {
+        let port = web.settings().port;
+        let wanted = web.addresses().into_iter().map(|address| SocketAddr::new(address, port));
+        let wanted: Vec<SocketAddr> = wanted.collect();
+        open.retain(|socket, ends| {
+            let stays = wanted.contains(socket);
+            if !stays {
+                tracing::info!("the web manager no longer listens at https://{socket}");
+                ends.cancel();
+            }
+            stays
+        });
+        for socket in wanted {
+            if open.contains_key(&socket) {
+                continue;
+            }
+            match bind_tcp(&[socket]) {
+                Ok(listeners) => {
+                    tracing::info!("the web manager is at https://{socket}");
+                    let ends = shutdown.child_token();
+                    for listener in listeners {
+                        let at = accept(web.clone(), listener, places.clone(), tls.clone(), ends.clone());
+                        tokio::spawn(until(ends.clone(), at));
+                    }
+                    open.insert(socket, ends);
+                }
+                Err(error) if !said.contains(&socket) => {
+                    tracing::error!("{error}; the web manager is unavailable at this address");
+                    said.push(socket);
+                }
+                Err(_) => {}
+            }
+        }
+        tokio::select! {
+            () = shutdown.cancelled() => return,
+            // A server that has just joined learns its addresses from the registry.
+            changed = registry.changed() => if changed.is_err() { return },
+            () = sleep(AGAIN) => {}
+        }
+    }
+}
+
+async fn until(ends: CancellationToken, does: impl Future<Output = ()>) {
+    let _ = ends.run_until_cancelled(does).await;
+}
+
+async fn accept(
+    web: Web,
+    listener: TcpListener,
+    places: Places,
+    tls: Arc<ServerConfig>,
+    ends: CancellationToken,
+) {
+    let incoming = TcpListenerStream::new(listener).map(|accepted| {
+        accepted.inspect(|stream| {
+            // Best effort: the connection limit applies in any case.
+            let _ = SockRef::from(stream).set_tcp_user_timeout(Some(READS_WITHIN));
+            let _ = stream.set_nodelay(true);
+        })
+    });
+    let mut guests = Box::pin(places.guests(incoming));
+    while let Some(guest) = guests.next().await {
+        let Ok(guest) = guest else { continue };
+        // A slow handshake must not block other clients.
+        let asks = connection(web.clone(), guest, places.clone(), TlsAcceptor::from(tls.clone()));
+        tokio::spawn(until(ends.clone(), asks));
+    }
+}
+
+async fn connection(web: Web, guest: Guest, places: Places, tls: TlsAcceptor) {
+    let mut from = Extensions::new();
+    from.insert::<TcpConnectInfo>(tonic::transport::server::Connected::connect_info(&guest));
+    let place = from.get::<TcpConnectInfo>().and_then(TcpConnectInfo::remote_addr);
+    let Ok(Ok(stream)) = timeout(PATIENCE, tls.accept(guest)).await else { return };
+    let stays = places.stays();
+    let answering =
+        hyper_util::service::TowerToHyperService::new(tower::service_fn(move |mut request: Request<_>| {
+            places.called(&from);
+            if let Some(place) = place {
+                request.extensions_mut().insert(AskedFrom(place.ip()));
+            }
+            let web = web.clone();
+            async move { Ok::<_, std::convert::Infallible>(web.answer(request).await) }
+        }));
+    let mut builder = Builder::new(TokioExecutor::new());
+    builder.http1().timer(TokioTimer::new()).header_read_timeout(PATIENCE);
+    builder
+        .http2()
+        .timer(TokioTimer::new())
+        .keep_alive_interval(PATIENCE)
+        .keep_alive_timeout(PATIENCE)
+        .max_concurrent_streams(AT_ONCE);
+    let mut serving = pin!(builder.serve_connection(TokioIo::new(stream), answering));
+    // A connection error has no recipient.
+    if timeout(stays, serving.as_mut()).await.is_err() {
+        // Open requests finish, and the browser reconnects for the next.
+        serving.as_mut().graceful_shutdown();
+        let _ = serving.await;
+    }
+}
+
+/// The base URL for an address and port.
+pub fn place(address: IpAddr, port: u16) -> String {
+    format!("https://{}", SocketAddr::new(address, port))
+}

@@ -1,0 +1,265 @@
+//! `/mirrors` and `/mirror/NAME`: the replicas of mirrored disks, with resync progress and actions.
+
+use maud::{Markup, html};
+use tasuki_app::{
+    AppError, Role,
+    mirrors::{CopyHere, CopyStatus, Difference, ProgressView, VolumeStatus, remedy},
+};
+use tasuki_core::{
+    ids::{ServerName, VolumeName},
+    mirror::{Colour, LinkState, Role as CopyRole},
+};
+use tasuki_render::mirror::{bytes, verdict};
+
+use super::{
+    deeds::open_on,
+    page::{Look, Page, Part, Seen, at, deed, group_deeds, group_link, server_link},
+    requests::quoted,
+};
+
+/// The most files or ranges listed for each replica.
+const NAMED: usize = 100;
+
+pub async fn all(seen: &Seen<'_>) -> Result<Page, AppError> {
+    let volumes = seen.app.mirror_status(seen.by, None).await?;
+    let content = html! {
+        @if volumes.is_empty() { p { "No mirrored disks are configured." } }
+        @else {
+            table.cards {
+                thead { tr {
+                    @for word in ["Disk", "Group", "Primary", "Replicas"] { th scope="col" { (word) } }
+                } }
+                tbody { @for volume in &volumes {
+                    tr {
+                        th scope="row" { (disk_link(&volume.name)) }
+                        td data-label="Group" { (group_link(&volume.group)) }
+                        td data-label="Primary" { (owner(volume)) }
+                        td data-label="Replicas" { @for copy in &volume.copies {
+                            div { (server_link(&copy.server)) " " (state(copy)) }
+                        } }
+                    }
+                } }
+            }
+        }
+    };
+    Ok(Page::new("Mirrored disks", vec![Part { id: "mirrors", content }]))
+}
+
+fn disk_link(name: &VolumeName) -> Markup {
+    html! { a href={ "/mirror/" (quoted(name.as_str())) } { (name) } }
+}
+
+pub async fn one(seen: &Seen<'_>, name: &str) -> Result<Page, AppError> {
+    let name = VolumeName::new(name);
+    let volumes = seen.app.mirror_status(seen.by, Some(&name)).await?;
+    let content = html! { @for volume in &volumes {
+        @let open = open_on(seen, volume);
+        dl {
+            dt { "Group" } dd { (group_link(&volume.group)) }
+            dt { "Primary" } dd { (owner(volume)) }
+            dt { "Size" } dd { @if volume.size == 0 { "never opened yet" } @else { (bytes(volume.size)) } }
+            @if let Some(forced) = &volume.forced {
+                dt { "Forced" }
+                dd { (at(forced.at)) ", from the replica on " (forced.server) }
+            }
+        }
+        div.sides { @for copy in &volume.copies { (side(seen, volume, copy, open.as_ref())) } }
+        @if seen.may_act() { (whole(seen, volume, open.as_ref())) }
+    } };
+    Ok(Page::new(format!("Mirrored disk {name}"), vec![Part { id: "sides", content }]))
+}
+
+fn owner(volume: &VolumeStatus) -> Markup {
+    html! { @if let Some(owner) = &volume.owner { (server_link(owner)) } @else { "no server" } }
+}
+
+fn state(copy: &CopyStatus) -> Markup {
+    let look = match copy.colour {
+        Colour::Green => Look::Good,
+        Colour::Yellow => Look::Going,
+        Colour::Red => Look::Bad,
+        Colour::Grey => Look::Unknown,
+    };
+    match &copy.here {
+        Some(here) => look.says(here.disk),
+        None => look.says("unknown"),
+    }
+}
+
+fn side(seen: &Seen<'_>, volume: &VolumeStatus, copy: &CopyStatus, open: Option<&ServerName>) -> Markup {
+    html! {
+        article {
+            h2 { (server_link(&copy.server)) }
+            p.big { (state(copy)) }
+            dl {
+                @if let Some(here) = &copy.here {
+                    dt { "Role" } dd { (here.role) }
+                    @if here.frozen { dt { "Writes" } dd { "frozen, pending a decision" } }
+                    @if !here.problem.is_empty() {
+                        dt { "Not open" }
+                        dd { (here.problem) @if let Some(remedy) = remedy(&here.problem) { ". What to do: " (remedy) } }
+                    }
+                } @else { dt { "No answer" } dd { (copy.silent) } }
+                dt { "Connection" } dd { (copy.link) }
+                dt { "In sync" } dd { @if volume.good.contains(&copy.server) { "yes" } @else { "no" } }
+                @if let Some(dirty) = copy.dirty { dt { "Out of sync" } dd { (bytes(dirty)) } }
+                @if let Some(verified) = copy.here.as_ref().and_then(|here| here.verified.as_ref()) {
+                    dt { "Last verification" } dd { (verdict(verified)) }
+                }
+            }
+            @if let Some(progress) = &copy.progress { (bar(progress, copy)) }
+            @if seen.may_act() {
+                @match open {
+                    Some(open) if *open == copy.server || copy.here.is_none() => {},
+                    Some(_) => p.acts { (copying(volume, copy)) },
+                    None => (last_way_out(seen, volume, copy)),
+                }
+            }
+            (details(copy))
+        }
+    }
+}
+
+/// A link to the confirmation page of an action on a replica.
+fn asks(word: &str, volume: &VolumeStatus, copy: &CopyStatus, does: &str, more: Option<&str>) -> Markup {
+    let (disk, server) = (volume.name.as_str(), copy.server.as_str());
+    let fields = [("do", does), ("disk", disk), ("server", server)];
+    let fields: Vec<_> = fields.into_iter().chain(more.map(|more| (more, "yes"))).collect();
+    deed(word, &format!("{disk} on {server}"), &fields)
+}
+
+/// The actions that the primary can run on another replica in its current state.
+fn copying(volume: &VolumeStatus, copy: &CopyStatus) -> Markup {
+    let is_good = volume.good.contains(&copy.server);
+    html! {
+        @match copy.link {
+            LinkState::Diverged => {
+                a.act href={ "/mirror/" (quoted(volume.name.as_str())) "/differences" } { "Differences" } " "
+                (asks("Discard changes", volume, copy, "mirror-rebuild", Some("discard")))
+            },
+            LinkState::Paused => {
+                (asks("Resume resync", volume, copy, "mirror-resume", None)) " "
+                (asks("Stop resync", volume, copy, "mirror-stop", None))
+            },
+            _ if copy.progress.is_some() && is_good => (asks("Stop verification", volume, copy, "mirror-stop", None)),
+            LinkState::SyncTarget => {
+                (asks("Pause resync", volume, copy, "mirror-pause", None)) " "
+                (asks("Stop resync", volume, copy, "mirror-stop", None))
+            },
+            _ if is_good => {
+                (asks("Verify", volume, copy, "mirror-verify", None)) " "
+                (asks("Verify and repair", volume, copy, "mirror-verify", Some("repair"))) " "
+                (asks("Full resync", volume, copy, "mirror-rebuild", Some("full")))
+            },
+            _ => {
+                (asks("Resync", volume, copy, "mirror-rebuild", None)) " "
+                (asks("Full resync", volume, copy, "mirror-rebuild", Some("full")))
+            },
+        }
+    }
+}
+
+/// Offers to force this replica if no up-to-date one is reachable. That may lose data.
+fn last_way_out(seen: &Seen<'_>, volume: &VolumeStatus, copy: &CopyStatus) -> Markup {
+    let answers =
+        |server: &ServerName| volume.copies.iter().any(|copy| copy.server == *server && copy.here.is_some());
+    let is_last = copy.here.is_some() && !volume.good.is_empty() && !volume.good.iter().any(answers);
+    html! {
+        @if is_last && seen.by.role >= Role::Admin {
+            p.acts { (asks("Force this replica", volume, copy, "mirror-force", None)) }
+        }
+    }
+}
+
+/// The actions on the whole disk.
+fn whole(seen: &Seen<'_>, volume: &VolumeStatus, open: Option<&ServerName>) -> Markup {
+    let name = volume.name.as_str();
+    html! {
+        @if open.is_some() {
+            p.acts {
+                (deed("Grow", name, &[("do", "mirror-resize"), ("disk", name)])) " "
+                a.act href={ "/mirror/" (quoted(name)) "/differences" } { "Differences" }
+            }
+        } @else {
+            p { "Resync and verification need a primary: start the disk's group. "
+                (group_deeds(seen, &volume.group, false)) }
+        }
+    }
+}
+
+fn details(copy: &CopyStatus) -> Markup {
+    html! {
+        details {
+            summary { "Details" }
+            dl {
+                dt { "Data area" } dd { (copy.data.display()) }
+                dt { "Management area" } dd { (copy.metadata.display()) }
+                @if let Some(here) = &copy.here { (more(here)) }
+            }
+        }
+    }
+}
+
+fn more(here: &CopyHere) -> Markup {
+    let counters = &here.counters;
+    html! {
+        dt { "Epoch" } dd { (here.epoch.0) ", generation " (here.generation.0)  }
+        @if let Some(device) = &here.device { dt { "Device" } dd { (device.display()) } }
+        @if here.role == CopyRole::Primary {
+            dt { "Read" } dd { (bytes(counters.read_bytes)) " in " (counters.reads) " reads" }
+            dt { "Written" } dd { (bytes(counters.written_bytes)) " in " (counters.writes) " writes" }
+        }
+        @for peer in &here.peers {
+            dt { "Peer " (peer.server) } dd { (peer.link) ", " (bytes(peer.dirty)) " out of sync" }
+        }
+    }
+}
+
+fn bar(progress: &ProgressView, copy: &CopyStatus) -> Markup {
+    html! {
+        progress max=(progress.total.max(1)) value=(progress.done) aria-label={ "Progress on " (copy.server) } {}
+        p {
+            (bytes(progress.done)) " of " (bytes(progress.total)) ", " (bytes(progress.rate)) " per second"
+            @if let Some(left) = progress.remaining_ms { ", about " (left / 1000) " s left" }
+        }
+    }
+}
+
+/// `/mirror/NAME/differences`: the data that each replica has and another may lack.
+pub async fn differences(seen: &Seen<'_>, name: &str) -> Result<Page, AppError> {
+    let name = VolumeName::new(name);
+    let sides = seen.app.mirror_differences(seen.by, &name, false).await?;
+    let content = html! {
+        p { "Read from the disks when this page was loaded. " (disk_link(&name)) " shows the current state of the replicas." }
+        @if sides.is_empty() { p { "No differences between the replicas are known." } }
+        div.sides { @for one in &sides { (difference(one)) } }
+        p { "Equivalent command: " code { "tasuki mirror differences " (name) } }
+    };
+    Ok(Page {
+        is_live: false,
+        ..Page::new(format!("Differences on {name}"), vec![Part { id: "differences", content }])
+    })
+}
+
+fn difference(one: &Difference) -> Markup {
+    html! {
+        article {
+            h2 { (one.server) }
+            @if let Some(lacks) = &one.lacks {
+                p { "Has " (bytes(one.bytes)) " in " (one.places_in_all) " ranges that " (lacks) " may lack." }
+            }
+            @if !one.note.is_empty() { p { (one.note) } }
+            @if !one.files.is_empty() {
+                p { "Files (" (one.filesystem) "):" }
+                ul { @for file in one.files.iter().take(NAMED) { li { (file) } } }
+                @if one.files.len() > NAMED { p { "and " (one.files.len() - NAMED) " more" } }
+            }
+            @else if !one.places.is_empty() {
+                details {
+                    summary { "Byte ranges" }
+                    ul { @for (from, length) in one.places.iter().take(NAMED) { li { (from) " to " (from + length) } } }
+                }
+            }
+        }
+    }
+}

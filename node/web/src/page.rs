@@ -1,0 +1,364 @@
+//! The layout and widgets common to all pages. A state is always shown as a shape, a word and a colour.
+
+use maud::{DOCTYPE, Markup, PreEscaped, html};
+use tasuki_app::{
+    App, AppError, Caller, Role,
+    health::{self, Level},
+    status::{ClusterStatus, MemberKind, ServerState, ServerStatus},
+};
+use tasuki_core::{
+    config::instances::resource_of,
+    ids::{GroupName, ResourceName, ServerName},
+    registry::state::{GroupState, MonitorState, ResourceState},
+    time::WallTime,
+};
+
+use super::{STYLE, live::version, requests::quoted};
+
+/// The style of a state badge.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Look {
+    Good,
+    /// In transition.
+    Going,
+    Caution,
+    Bad,
+    /// Offline or inactive.
+    Off,
+    /// Suspended, disabled or put on standby by an operator.
+    Aside,
+    Unknown,
+}
+
+impl Look {
+    fn shape(self) -> (&'static str, &'static str) {
+        match self {
+            Self::Good => ("good", "●"),
+            Self::Going => ("going", "◐"),
+            Self::Caution => ("caution", "▲"),
+            Self::Bad => ("bad", "✖"),
+            Self::Off => ("off", "○"),
+            Self::Aside => ("aside", "❚❚"),
+            Self::Unknown => ("unknown", "?"),
+        }
+    }
+
+    /// Renders a badge with this label.
+    pub fn says(self, word: impl std::fmt::Display) -> Markup {
+        let (class, shape) = self.shape();
+        // The no-break space keeps the shape beside the first word.
+        html! { span class={ "state " (class) } { i aria-hidden="true" { (shape) } "\u{a0}" (word) } }
+    }
+}
+
+pub fn group_state(state: GroupState) -> Markup {
+    let look = match state {
+        GroupState::Online => Look::Good,
+        GroupState::Offline => Look::Off,
+        GroupState::OnlinePending | GroupState::OfflinePending => Look::Going,
+        GroupState::Error => Look::Bad,
+        GroupState::Unknown => Look::Unknown,
+    };
+    look.says(state)
+}
+
+pub fn resource_state(state: ResourceState) -> Markup {
+    let look = match state {
+        ResourceState::Online => Look::Good,
+        ResourceState::Offline => Look::Off,
+        ResourceState::OnlinePending | ResourceState::OfflinePending => Look::Going,
+        ResourceState::Intermediate => Look::Caution,
+        ResourceState::OnlineFailure | ResourceState::OfflineFailure => Look::Bad,
+        ResourceState::Unknown => Look::Unknown,
+    };
+    look.says(state)
+}
+
+pub fn monitor_state(state: MonitorState) -> Markup {
+    let look = match state {
+        MonitorState::Normal => Look::Good,
+        MonitorState::Caution => Look::Caution,
+        MonitorState::Error => Look::Bad,
+        MonitorState::Unused => Look::Off,
+        MonitorState::Unknown => Look::Unknown,
+    };
+    look.says(state)
+}
+
+/// A server's state, worded as on the command line.
+pub fn server_state(server: &ServerStatus) -> Markup {
+    let look = match server.state {
+        ServerState::Up if server.silent => Look::Bad,
+        ServerState::Up if server.caution => Look::Caution,
+        ServerState::Up if server.standby => Look::Aside,
+        ServerState::Up | ServerState::Heard | ServerState::Joined => Look::Good,
+        ServerState::Leaving => Look::Going,
+        ServerState::Down | ServerState::NotHeard => Look::Bad,
+        ServerState::NotJoined => Look::Off,
+    };
+    look.says(tasuki_render::server_state(server).0)
+}
+
+/// The context for rendering a page: the current cluster status and the caller.
+pub struct Seen<'a> {
+    pub app: &'a App,
+    pub by: &'a Caller,
+    pub status: ClusterStatus,
+}
+
+impl<'a> Seen<'a> {
+    pub async fn now(app: &'a App, by: &'a Caller) -> Result<Self, AppError> {
+        Ok(Self { app, by, status: app.cluster_status(by).await? })
+    }
+
+    /// Whether actions are offered.
+    pub fn may_act(&self) -> bool {
+        self.by.role >= Role::Operator
+    }
+
+    /// The servers that run groups, by number.
+    pub fn servers(&self) -> impl Iterator<Item = &ServerStatus> {
+        self.status.servers.iter().filter(|server| server.kind == MemberKind::Server)
+    }
+}
+
+/// An absolute time. A relative one would change the page every second.
+pub fn at(when: WallTime) -> Markup {
+    let text = when.to_string();
+    html! { time datetime=(text) { (text.get(..19).unwrap_or(&text).replace('T', " ")) "Z" } }
+}
+
+/// A piece of a page that is replaced as a whole when it changes.
+pub struct Part {
+    /// The element's id.
+    pub id: &'static str,
+    pub content: Markup,
+}
+
+/// A part larger than this, in bytes, is mostly off screen, so the first paint does not wait for it: see
+/// `style.css`.
+const LONG: usize = 8 << 10;
+
+/// A page's own parts, without the banner that all pages have.
+pub struct Page {
+    pub title: String,
+    pub parts: Vec<Part>,
+    /// The page gets live updates.
+    pub is_live: bool,
+}
+
+impl Page {
+    pub fn new(title: impl Into<String>, parts: Vec<Part>) -> Self {
+        Self { title: title.into(), parts, is_live: true }
+    }
+}
+
+/// The banner: cluster health, unacknowledged alerts, the answering server and quorum.
+pub fn top(seen: &Seen<'_>) -> Markup {
+    let status = &seen.status;
+    let health = health::health(status);
+    let look = match health.level {
+        Level::Ok => Look::Good,
+        Level::Warning => Look::Caution,
+        Level::Critical => Look::Bad,
+    };
+    let sentence = match (health.level, health.because.len()) {
+        (Level::Ok, _) => "The cluster is healthy.".to_owned(),
+        (_, 1) => "1 problem:".to_owned(),
+        (_, count) => format!("{count} problems; the first:"),
+    };
+    let confirmed = if status.confirmed { "confirmed by a quorum" } else { "no quorum" };
+    html! {
+        p.health {
+            (look.says(sentence))
+            " " @if health.level != Level::Ok { (health.because.first().map_or("", String::as_str)) }
+        }
+        @let unseen = seen.app.applied().alerts.unseen();
+        @if unseen > 0 {
+            p.alerts { a href="/alerts?unseen=yes&level=warning" {
+                (unseen) " unacknowledged" @if unseen == 1 { " alert" } @else { " alerts" }
+            } }
+        }
+        @if !status.confirmed {
+            p.unconfirmed role="alert" {
+                "No quorum is reachable. This is the last state known to " (status.seen_from)
+                "; it may be stale, and nothing can be changed."
+            }
+        }
+        p.answered {
+            "Answered by " strong { (status.seen_from) } " · revision " (status.revision) " · " (confirmed)
+        }
+    }
+}
+
+/// The cluster's problems, worst first.
+pub fn wrong(seen: &Seen<'_>) -> Markup {
+    let health = health::health(&seen.status);
+    html! {
+        @if health.level != Level::Ok {
+            h2 { "Problems" }
+            ul.wrong { @for why in &health.because { li { (why) } } }
+        }
+        p.survival {
+            "Can the cluster lose one more server? " (seen.status.survival.sentence(seen.status.confirmed))
+        }
+    }
+}
+
+pub fn group_link(name: &GroupName) -> Markup {
+    html! { a href={ "/group/" (quoted(name.as_str())) } { (name) } }
+}
+
+pub fn resource_link(name: &ResourceName) -> Markup {
+    html! { a href={ "/resource/" (quoted(name.as_str())) } { (name) } }
+}
+
+pub fn server_link(name: &ServerName) -> Markup {
+    html! { a href={ "/server/" (quoted(name.as_str())) } { (name) } }
+}
+
+/// A link to an action's confirmation page, styled as a button.
+pub fn deed(word: &str, about: &str, fields: &[(&str, &str)]) -> Markup {
+    let fields: Vec<String> =
+        fields.iter().map(|(name, value)| format!("{name}={}", quoted(value))).collect();
+    html! { a.act href={ "/plan?" (fields.join("&")) } aria-label={ (word) " " (about) } { (word) "…" } }
+}
+
+/// The actions on a group.
+pub fn group_deeds(seen: &Seen<'_>, name: &GroupName, runs: bool) -> Markup {
+    let group = name.as_str();
+    html! {
+        // Resource instances are controlled through their resource.
+        @if seen.may_act() && resource_of(name).is_none() {
+            span.acts {
+                @if runs {
+                    (deed("Move", group, &[("do", "move"), ("group", group)])) " "
+                    (deed("Stop", group, &[("do", "stop"), ("group", group)]))
+                } @else {
+                    (deed("Start", group, &[("do", "start"), ("group", group)]))
+                }
+            }
+        }
+    }
+}
+
+/// The other servers that an open page can fail over to.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Others {
+    /// Base URLs such as `https://192.0.2.2:29003`.
+    pub places: Vec<String>,
+    /// The page was loaded from a floating address, so the script first waits for that to move.
+    pub floats: bool,
+}
+
+/// Path, title, and the shortcut key that follows `g`.
+const PAGES: [(&str, &str, &str); 7] = [
+    ("/", "Overview", "n"),
+    ("/monitors", "Monitors", "m"),
+    ("/mirrors", "Mirrors", "d"),
+    ("/whatif", "What if", "w"),
+    ("/alerts", "Alerts", "a"),
+    ("/events", "Events", "e"),
+    ("/config", "Configuration", "c"),
+];
+
+/// The dialog that lists the keyboard shortcuts.
+fn keys() -> Markup {
+    let others = [("/", "search"), ("j, k", "next or previous table row"), ("?", "this list")];
+    html! {
+        footer {
+            button #keys-list type="button" hidden { "Keyboard shortcuts" }
+            dialog aria-labelledby="keys-title" {
+                form method="dialog" {
+                    h2 #keys-title { "Keyboard shortcuts" }
+                    dl {
+                        @for (_, word, key) in PAGES { dt { kbd { "g" } " " kbd { (key) } } dd { (word) } }
+                        @for (key, does) in others { dt { kbd { (key) } } dd { (does) } }
+                    }
+                    label { input type="checkbox"; " Disable the shortcuts in this browser" }
+                    button autofocus { "Close" }
+                }
+            }
+        }
+    }
+}
+
+/// The whole document.
+pub fn document(seen: &Seen<'_>, page: &Page, path: &str, others: &Others) -> Markup {
+    let cluster = &seen.status.cluster;
+    frame(
+        &format!("{} · {cluster}", page.title),
+        html! {
+            header {
+                a.cluster href="/" { (cluster) }
+                nav aria-label="Pages" {
+                    @for (to, word, key) in PAGES {
+                        a href=(to) data-key=(key) aria-current=[(to == path).then_some("page")] { (word) }
+                    }
+                }
+                form.who method="post" action="/logout" {
+                    span { (seen.by.name) " (" (seen.by.role.word()) ")" }
+                    button { "Log out" }
+                }
+            }
+            p #lost role="status" hidden {}
+            div id=(if page.is_live { "live" } else { "still" }) data-others=(others.places.join(" ")) data-floats=[others.floats.then_some("")] {
+                main {
+                    section #top { (top(seen)) }
+                    h1 { (page.title) }
+                    @for part in &page.parts {
+                        section id=(part.id) data-v=(format!("{:x}", version(&part.content.0))) data-long[part.content.0.len() > LONG] {
+                            (part.content)
+                        }
+                    }
+                }
+            }
+            (keys())
+        },
+    )
+}
+
+/// The HTML skeleton. It needs no cluster status, so login and error pages use it directly.
+pub fn frame(title: &str, body: Markup) -> Markup {
+    html! {
+        (DOCTYPE)
+        html lang="en" {
+            head {
+                meta charset="utf-8";
+                meta name="viewport" content="width=device-width, initial-scale=1";
+                title { (title) }
+                // Inline, so that the first paint needs no second request.
+                style { (PreEscaped(STYLE)) }
+                link rel="icon" href="/icon.svg" type="image/svg+xml";
+                script src="/live.js" defer {}
+            }
+            body { (body) }
+        }
+    }
+}
+
+/// Renders an error and its remedy.
+pub fn failure(error: &AppError) -> Markup {
+    html! {
+        p.failure role="alert" { (Look::Bad.says(error)) " (" (error.code()) ")" }
+        @if let AppError::Config(problems) = error {
+            ul { @for problem in problems { li { (problem.message) } } }
+        }
+        p { "What to do: " (error.remedy()) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn states_are_told_apart_without_colours() {
+        let all = [Look::Good, Look::Going, Look::Caution, Look::Bad, Look::Off, Look::Aside, Look::Unknown];
+        let shapes: BTreeSet<&str> = all.iter().map(|look| look.shape().1).collect();
+        assert_eq!(shapes.len(), all.len());
+        assert!(Look::Bad.says("<b>").into_string().contains("✖</i>\u{a0}&lt;b&gt;"));
+    }
+}

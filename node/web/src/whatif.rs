@@ -1,0 +1,68 @@
+//! `/whatif`: simulates the loss of servers. It changes nothing.
+
+use maud::{Markup, html};
+use tasuki_app::{
+    AppError,
+    plan::{MatrixRow, Supposed},
+    status::ServerState,
+};
+use tasuki_core::ids::ServerName;
+use tasuki_render::forecast::happens;
+
+use super::{
+    follows::{outcome, steps},
+    page::{Look, Page, Part, Seen, group_link},
+    requests::Fields,
+};
+
+/// The prefix of each server's checkbox name.
+const OFF: &str = "off.";
+
+pub async fn page(seen: &Seen<'_>, fields: &Fields) -> Result<Page, AppError> {
+    let ticked = fields.keys().filter_map(|field| field.strip_prefix(OFF).map(ServerName::new));
+    let off: Vec<ServerName> = ticked.collect();
+    let choice = html! {
+        p { "This is a simulation: nothing is changed." }
+        form.suppose method="get" action="/whatif" {
+            fieldset {
+                legend { "Servers that fail together" }
+                @for server in seen.servers().filter(|server| server.state == ServerState::Up) {
+                    label {
+                        input type="checkbox" name={ (OFF) (server.name) } checked[off.contains(&server.name)];
+                        " " (server.name) @if server.leader { small { " leader" } }
+                    }
+                }
+            }
+            button { "Simulate" }
+        }
+    };
+    let content = if off.is_empty() {
+        each_loss(&seen.app.plan_matrix(seen.by).await?)
+    } else {
+        let names = off.iter().map(ServerName::as_str).collect::<Vec<_>>().join(", ");
+        let plan =
+            seen.app.plan_forecast(seen.by, &Supposed { server_down: off, ..Supposed::default() }).await?;
+        html! { h2 { "Without " (names) } (outcome(&plan)) (steps(&plan)) }
+    };
+    let parts = vec![Part { id: "choice", content: choice }, Part { id: "follows", content }];
+    Ok(Page::new("What if", parts))
+}
+
+fn each_loss(rows: &[MatrixRow]) -> Markup {
+    html! {
+        h2 { "Single failures" }
+        table.cards {
+            thead { tr { @for word in ["Failure", "Groups offline", "Effect"] { th scope="col" { (word) } } } }
+            tbody { @for row in rows {
+                tr {
+                    th scope="row" { (row.loss) }
+                    td data-label="Groups offline" {
+                        @if row.down.is_empty() { (Look::Good.says("none")) }
+                        @else { (Look::Bad.says("")) " " @for group in &row.down { (group_link(group)) " " } }
+                    }
+                    td data-label="Effect" { (happens(row)) }
+                }
+            } }
+        }
+    }
+}
